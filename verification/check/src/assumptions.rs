@@ -246,7 +246,6 @@ impl Run {
         let lets_nodes_stay_down = |note| matches!(note, Note::StayingDown { .. });
         match premise {
             _ if is_of_every_search(premise) => true,
-            Note::TooFewCrashes { .. } => !self.notes().any(lets_nodes_stay_down),
             Note::Restarts if self.engine == Engine::Safety => {
                 !self.notes().any(lets_nodes_stay_down)
             }

@@ -444,7 +444,7 @@ impl Task for SimulationTask {
             Err(Abandoned::Stuck(_, reason)) => (Default::default(), reason),
         };
         let has_passed = campaign.failures.is_empty() && campaign.runs >= runs;
-        let judgement = match has_passed {
+        let mut judgement = match has_passed {
             true => self.judgement(campaign.runs > 0 && campaign.steps == 0),
             false => Judgement::default(),
         };
@@ -452,6 +452,10 @@ impl Task for SimulationTask {
             // Only all seeds together can show that no run reaches a goal.
             self.shard = Shard::default();
             return self.run(settings);
+        }
+        // The searches of `Checks::protocol` have the same statement, and cover it or are undecided themselves.
+        if has_passed && !self.is_short && self.link.is_none() {
+            judgement.require_crashes(&campaign);
         }
         let mut finding = self.finding(&campaign, settings);
         if let (Verdict::Holds, Some(reason)) = (finding.verdict, judgement.objection()) {

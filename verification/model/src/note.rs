@@ -104,7 +104,7 @@ sentences! {
         Restarts = "every crashed node restarts",
         /// Some nodes stay down for ever.
         StayingDown { nodes: usize } = "all crashed nodes but {nodes} restart",
-        /// A search has fewer crashes than nodes that may stay down.
+        /// Fewer nodes can crash than may stay down, so properties that depend on restarts are not decided.
         TooFewCrashes { nodes: usize } = "too few nodes crash to cover `staying_down({nodes})`",
         /// A search steps a node's message to itself within the step that sends it.
         OwnMessages = "a node's messages to itself arrive at once",

@@ -9,7 +9,7 @@ use super::source::{Reached, add_missing};
 use crate::{Engine, Evidence, Finding, Task};
 use quorate_model::note::Note;
 use quorate_model::{Pattern, Verdict};
-use quorate_simulator::{Goal, GoalKind};
+use quorate_simulator::{Campaign, Goal, GoalKind};
 use std::collections::{HashMap, HashSet};
 
 /// The reason why runs without a step decide nothing.
@@ -19,6 +19,9 @@ const NO_STEPS: &str =
 /// The reason why a goal that a search has is undecided.
 const NOT_SIMULATED: &str = "no simulated run has reached this, and the search ignores the durations on which the protocol relies\n\
                              add requests, or shorten all durations of the model in the same ratio";
+
+/// The remedy for runs in which fewer nodes can crash than may stay down.
+const MORE_CRASHES: &str = "lower that number, or remove `never_crashing`, `ordered_without_losses` or `without_faults([Kind::Crash])`";
 
 /// The configurations and the properties of a protocol's searches.
 #[derive(Clone, Default)]
@@ -155,7 +158,7 @@ impl Searched {
 /// The goals and timers that the runs have not tested, although none of them has failed.
 #[derive(Default)]
 pub(super) struct Judgement {
-    /// The reason why the runs do not test the durations of timers.
+    /// The reason why the runs do not test the durations of timers, or the nodes that stay down.
     untested: Option<String>,
     is_idle: bool,
     /// The results for the goals that are not left to a search.
@@ -166,6 +169,21 @@ pub(super) struct Judgement {
 }
 
 impl Judgement {
+    /// Objects to runs that have tested progress or deadlocks, if fewer nodes can crash in them than may stay down.
+    pub(super) fn require_crashes(&mut self, campaign: &Campaign) {
+        // Of the goals, only a property of deadlocks can hold.
+        let has_deadlocks = self
+            .findings
+            .iter()
+            .any(|one| one.verdict == Verdict::Holds);
+        let mut notes = campaign.assumptions().into_iter();
+        if let Some(note) = notes.find(|note| matches!(note, Note::TooFewCrashes { .. }))
+            && (has_deadlocks || !campaign.judged_liveness().is_empty())
+        {
+            self.untested = Some(format!("{note}\n{MORE_CRASHES}"));
+        }
+    }
+
     /// The reason why the simulation's own property is undecided, if it is.
     pub(super) fn objection(&self) -> Option<String> {
         let idle = || self.is_idle.then(|| NO_STEPS.to_owned());

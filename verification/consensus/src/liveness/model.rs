@@ -201,7 +201,10 @@ impl<P: Progress> Protocol for Model<P> {
     fn nodes_staying_down(&self) -> usize {
         match self.limits.restarts {
             true => 0,
-            false => self.limits.crashes.into(),
+            false => {
+                let crashing = self.nodes.iter().filter(|node| self.may_crash(**node));
+                crashing.count().min(self.limits.crashes.into())
+            }
         }
     }
 

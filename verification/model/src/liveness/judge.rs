@@ -6,7 +6,7 @@ use super::report::LivenessFinding;
 use crate::note;
 use crate::report::trace::Cycle;
 use crate::system::coverage::Observed;
-use crate::system::faults::awaited;
+use crate::system::faults::{awaited, too_few_crashes};
 use crate::system::liveness::{Class, Condition, Pattern, Promise};
 use crate::system::properties::{NO_FAILURE, no_failure};
 use crate::system::protocol::UNNAMED_BOUND;
@@ -202,6 +202,7 @@ impl<P: Protocol> Judge<'_, '_, P> {
         };
         let vacuity = self.observed.vacuity().or_else(of_property);
         vacuity
+            .or_else(|| too_few_crashes(self.live.protocol(), &self.live.system.bounds))
             .or_else(|| self.exceeded())
             .or_else(|| self.misspelt())
     }

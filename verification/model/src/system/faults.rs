@@ -17,6 +17,22 @@ pub(crate) fn staying_down<P: Protocol>(protocol: &P, bounds: &Bounds) -> usize 
     protocol.nodes_staying_down().min(crashes)
 }
 
+/// The reason why properties that depend on restarts are undecided, if fewer nodes can stay down than `protocol` states.
+pub(crate) fn too_few_crashes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Option<String> {
+    let (nodes, crashing) = (protocol.nodes_staying_down(), crashing(protocol).0.len());
+    (staying_down(protocol, bounds) < nodes).then(|| {
+        let remedy = match crashing < nodes {
+            true => {
+                format!("state `staying_down({crashing})`, or give fewer nodes to `never_crashing`")
+            }
+            false => {
+                format!("set `crashes: {nodes}` in the `Bounds`, or use --bound crashes={nodes}")
+            }
+        };
+        format!("{}\n{remedy}", Note::TooFewCrashes { nodes })
+    })
+}
+
 /// The timers that this timer of `node` [waits for](Protocol::timer_waits), if one of them is armed in `state`.
 pub(crate) fn awaited<'a, P: Protocol>(
     protocol: &'a P,
@@ -66,21 +82,16 @@ pub(crate) fn restart_notes<P: Protocol>(
     bounds: &Bounds,
     unfair: &[NodeId],
 ) -> Vec<Note> {
-    let (stated, covered) = (
-        protocol.nodes_staying_down(),
-        staying_down(protocol, bounds),
-    );
     let (exempt, restarting): (Vec<_>, Vec<_>) =
         (crashing(protocol).0.into_iter()).partition(|node| unfair.contains(node));
     let mut notes = Vec::new();
     if bounds.crashes > 0 && !restarting.is_empty() {
-        notes.push(match covered {
+        notes.push(match staying_down(protocol, bounds) {
             0 if exempt.is_empty() => Note::Restarts,
             0 => Note::restarts_except(&exempt),
             nodes => Note::StayingDown { nodes },
         });
     }
-    notes.extend((covered < stated).then_some(Note::TooFewCrashes { nodes: stated }));
     notes
 }
 

@@ -45,8 +45,8 @@ pub trait Protocol: Sized + Send + Sync + 'static {
 
     /// The number of nodes that may stay down for ever; 0 by default. While more are down, one of them restarts.
     ///
-    /// Liveness properties and those about deadlocks must hold without these nodes. A search has no more of them than
-    /// [`Bounds::crashes`]. In half of all simulated runs, this many nodes crash at some moment and never restart.
+    /// Liveness properties and those about deadlocks must hold without these nodes. They are undecided if fewer nodes can
+    /// crash, as with a lower [`Bounds::crashes`]. In half of all simulated runs, this many nodes crash at some moment and never restart.
     fn nodes_staying_down(&self) -> usize {
         0
     }

@@ -5,7 +5,7 @@ use super::toy::{checks, counterexamples, counters, expect, expect_because, mode
 use quorate_check::{Checks, Run, Settings, SimulatedModel, Summary, Table};
 use quorate_check::{assumptions, covered, passed};
 use quorate_machine::{Effects, Event, NodeId};
-use quorate_model::Verdict::{Holds, Violated};
+use quorate_model::Verdict::{Holds, Undecided, Violated};
 use quorate_model::{Bounds, Fairness, NO_DEADLOCK_WITHOUT_LOSSES, Pattern, Replay, State};
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{self as simulator, Plan, Random, scrambled_seed};
@@ -128,26 +128,29 @@ fn no_more_nodes_stay_down_than_are_stated() {
 }
 
 #[test]
-fn a_search_with_too_few_crashes_says_that_it_does_not_cover_the_statement() {
-    let runs = run(checks().liveness(write(1).staying_down(2)));
-    assert_passes_assuming(&runs, "too few nodes crash to cover `staying_down(2)`");
-    assert_passes_assuming(&runs, "all crashed nodes but 1 restart");
-
-    let without_crashes = write(2).bounds(crashing(0));
-    for model in [without_crashes, write(2).never_crashing(NODES)] {
-        let runs = run(checks().liveness(model.staying_down(1)));
-        assert_passes_assuming(&runs, "too few nodes crash to cover `staying_down(1)`");
-        assert!(!assumptions(&runs).contains("restart"));
-        assert!(covered(&runs).contains("no faults"), "{}", covered(&runs));
+fn too_few_crashes_leave_progress_and_deadlocks_undecided() {
+    for runs in liveness_searches(|| write(1).staying_down(2)) {
+        expect_because(&runs, ENDS, Undecided, "set `crashes: 2`");
     }
+    let runs = run(checks().liveness(write(2).never_crashing(NODES).staying_down(1)));
+    expect_because(&runs, ENDS, Undecided, "state `staying_down(0)`");
+
+    let once = writer(1, false).never_crashing([NODES[0]]).staying_down(2);
+    let runs = run(checks().safety(once.no_deadlock_without_losses(is_done)));
+    expect_because(&runs, NO_DEADLOCK_WITHOUT_LOSSES, Undecided, "crashes=2");
+    expect(&runs, quorate_model::BACKED, Holds);
 
     let runs = simulate(20, || write(2).staying_down(1).never_crashing(NODES));
-    assert_passes_assuming(&runs, "no node crashes");
-    assert!(!assumptions(&runs).contains("restart"));
+    expect_because(
+        &runs,
+        "every invariant after every step; progress once healed",
+        Undecided,
+        "`staying_down(1)`",
+    );
 }
 
 #[test]
-fn a_simulation_with_too_few_crashes_says_that_it_does_not_cover_the_statement() {
+fn a_simulation_of_invariants_with_too_few_crashes_says_that_it_does_not_cover_the_statement() {
     let verdict = |make: fn(Model, &mut Random) -> SimulatedModel<Model>| {
         let make = move |random: &mut _| make(counters(3).staying_down(2), random);
         let runs = checks().simulation("toy", make).run_all(&Settings {

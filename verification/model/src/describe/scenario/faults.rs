@@ -19,7 +19,7 @@ impl<M: Machine> Scenario<M> {
     /// Lets up to this many crashed nodes stay down for ever, while the others restart. By default every node restarts.
     /// Liveness properties and [`no_deadlock`](Scenario::no_deadlock) must then hold without those nodes.
     ///
-    /// A search needs as many [crashes](crate::Bounds::crashes); with fewer, its verdict says that this is not covered.
+    /// A search needs as many [crashes](crate::Bounds::crashes); with fewer, those properties are undecided.
     /// See [`Protocol::nodes_staying_down`](crate::Protocol::nodes_staying_down).
     ///
     /// # Panics

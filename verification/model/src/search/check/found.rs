@@ -168,6 +168,8 @@ impl<P: Protocol> System<P> {
         let unproved = self.slots.iter().filter_map(|slot| {
             let reason = if !slot.has_applied.load(Ordering::Relaxed) {
                 Some(observed.blame("the premise holds in no state"))
+            } else if slot.property.needs_network {
+                faults::too_few_crashes(self.protocol(), &self.bounds)
             } else {
                 (slot.property.is_undecided()).then(|| Reason::AmbiguousOutput.into())
             };
