@@ -347,6 +347,17 @@ impl Checks {
         }
     }
 
+    /// Adds the [small](Checks::small) configuration if its title is `title`. No scope has it, but stateright's explorer
+    /// announces that title.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_small_called(self, title: Option<&str>) -> Self {
+        match title.zip(self.small) {
+            Some((title, make)) if make().title() == title => self.with_small(),
+            _ => self,
+        }
+    }
+
     /// The checks for the explorer, which have the playground as their last task.
     #[doc(hidden)]
     #[must_use]

@@ -258,13 +258,6 @@ impl Checks {
     }
 }
 
-pub(crate) fn is_linked_search(task: &dyn Task) -> bool {
-    task.declared()
-        .safety
-        .iter()
-        .any(|name| name == AXIOMS_HOLD)
-}
-
 /// Adds the possible causes to each action that a search has not found.
 pub(crate) fn explain_missing_actions(run: &mut Run) {
     let advice = "does the mapping take this action, and can the clients cause it within the bounds? \

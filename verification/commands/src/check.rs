@@ -233,6 +233,11 @@ impl CheckArgs {
         if !self.list {
             self.empty_old_results();
         }
+        let title = self.configuration.clone();
+        let protocols = &|scope| {
+            let all = protocols(scope).into_iter();
+            Vec::from_iter(all.map(|checks| checks.with_small_called(title.as_deref())))
+        };
         let all = self.wanted(protocols)?;
         if let (Some(shard), []) = (self.shard, &all[..]) {
             eprintln!(
@@ -397,8 +402,8 @@ impl CheckArgs {
         let file = quoted(&file.to_string_lossy());
         let (program, protocol) = (program(), quoted(&run.protocol));
         let mut bounds = self.bounds.options_of(run);
-        if !bounds.is_empty() {
-            // A configuration that was not selected may refuse the bounds.
+        if !bounds.is_empty() || self.configuration.as_ref() == Some(&run.part) {
+            // A configuration that was not selected may refuse the bounds, and a small one exists only if it is named.
             bounds += &self.selection();
         }
         format!("replay: {program} check {protocol}{scope}{bounds} --replay {file}")

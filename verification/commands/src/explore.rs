@@ -34,7 +34,7 @@ pub struct ExploreArgs {
     #[arg(long, value_enum, default_value_t)]
     scope: ScopeName,
 
-    /// Begin with the first configuration whose name contains this; by default with the playground, or with a representative one if there is none or a bound is given. With --stateright, Raft, Paxos, two-phase commit and causal broadcast begin with a small one.
+    /// Begin with the configuration of this name, or the first whose name contains it; by default with the playground, or with a representative one if there is none or a bound is given. With --stateright, Raft, Paxos, two-phase commit and causal broadcast begin with a small one.
     #[arg(long, value_name = "NAME")]
     configuration: Option<String>,
 
@@ -72,9 +72,11 @@ impl ExploreArgs {
     /// Serves the explorer until the process is interrupted.
     pub(crate) fn run(self, protocols: Protocols<'_>) -> Result<Outcome, Failure> {
         let (mut protocol, configurations) = self.explorables(protocols)?;
-        if self.stateright && !configurations[0].has_nodes() {
+        let network = self.network.unwrap_or_default().into();
+        let first = self.stateright.then(|| &configurations[0]);
+        if let Some(obstacle) = first.and_then(|first| first.actor_obstacle(network)) {
             return Err(Failure::Usage(format!(
-                "`{}` is a plain model, which has no actor model; explore it without --stateright",
+                "`{}`: {obstacle}; explore it without --stateright, or select another --configuration",
                 configurations[0].title()
             )));
         }
@@ -89,7 +91,6 @@ impl ExploreArgs {
             self.address
         );
         let served = if self.stateright {
-            let network = self.network.unwrap_or_default().into();
             explore_in_stateright_as(&name, &configurations[0], network, self.address, tell)
         } else {
             let checks = self.protocol(protocols, self.scope.into())?;
@@ -147,7 +148,8 @@ impl ExploreArgs {
             all.iter().position(wanted)
         };
         let first = if let Some(part) = &self.configuration {
-            let first = find(&all, &|one| one.title().contains(part));
+            let first = find(&all, &|one| one.title() == part);
+            let first = first.or_else(|| find(&all, &|one| one.title().contains(part)));
             first.ok_or_else(|| {
                 let known: Vec<_> = titles.iter().map(String::as_str).collect();
                 let known = some_titles(&known, self.protocol.as_deref(), self.scope);
@@ -194,7 +196,7 @@ impl ExploreArgs {
             };
             let protocol = match self.stateright {
                 true => protocol.with_small(),
-                false => protocol,
+                false => protocol.with_small_called(self.configuration.as_deref()),
             };
             let tour = protocol.first_shown().unwrap_or_default().to_owned();
             let protocol = protocol.with_playground();

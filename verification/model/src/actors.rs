@@ -8,6 +8,8 @@ mod explore;
 mod scenario;
 
 pub use crate::search::actors::{ActorNetwork, ActorState, ActorSystem, SAME_STATES};
+#[doc(hidden)]
+pub use crate::system::actor_obstacle::ActorObstacle;
 pub use explore::explore_in_stateright;
 #[doc(hidden)]
 pub use explore::explore_in_stateright_as;

@@ -124,6 +124,7 @@ impl SafetyCheck {
             Some(breaks) => Declared {
                 safety: vec![breaks.to_owned()],
                 must_fail: vec![breaks.to_owned()],
+                actor_obstacle: self.protocol.declared().actor_obstacle,
                 ..Declared::default()
             },
             None => self.protocol.declared(),

@@ -30,6 +30,7 @@ use self::nodes::Nodes;
 use self::polled::Polled;
 use self::settle::Settle;
 use crate::search::actors::{ActorNetwork, QuorateProtocol};
+use crate::system::actor_obstacle::ActorObstacle;
 use crate::system::any::AnyProtocol;
 use crate::{Bound, Counterexample, Cycle, Expectation, Protocol, System, Tuning};
 use serde::Serialize;
@@ -181,9 +182,9 @@ pub(crate) trait Subject {
     fn lasso(&self, _: &Counterexample) -> Option<Lasso> {
         None
     }
-    /// The actor model within the same bounds, if the subject has nodes.
-    fn actors(&self, _: ActorNetwork) -> Option<QuorateProtocol> {
-        None
+    /// The actor model within the same bounds.
+    fn actors(&self, _: ActorNetwork) -> Result<QuorateProtocol, ActorObstacle> {
+        Err(ActorObstacle::NoProtocol)
     }
 }
 
@@ -297,10 +298,10 @@ impl Explorable {
         &self.title
     }
 
-    /// Whether the configuration has nodes, and so has an actor model.
+    /// The reason why stateright's page cannot show the configuration on `network`, if it cannot.
     #[doc(hidden)]
-    pub fn has_nodes(&self) -> bool {
-        self.heading.kind == Kind::Nodes
+    pub fn actor_obstacle(&self, network: ActorNetwork) -> Option<ActorObstacle> {
+        self.actors(network).err()
     }
 
     /// The configuration with the bounds of `tuning`, as a check with that tuning has them.
@@ -349,8 +350,12 @@ impl Explorable {
     }
 
     /// See [`Subject::actors`].
-    pub(crate) fn actors(&self, network: ActorNetwork) -> Option<QuorateProtocol> {
-        self.subject.actors(network)
+    pub(crate) fn actors(&self, network: ActorNetwork) -> Result<QuorateProtocol, ActorObstacle> {
+        let model = self.subject.actors(network)?;
+        match self.heading.breaks.is_some() && model.is_on_foreign_network() {
+            true => Err(ActorObstacle::OtherNetwork),
+            false => Ok(model),
+        }
     }
 
     /// See [`Subject::view`]. Without a search there are no examples, so a `sometimes` property is listed only where it is true.

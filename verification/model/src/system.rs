@@ -29,11 +29,13 @@
 //! |---|---|
 //! | type erasure, so that the engines are compiled once | the rest of [`any`], [`erased`] |
 //! | coverage, and the properties that a configuration declares | [`coverage`], [`declared`] |
+//! | the configurations that have no actor model | [`actor_obstacle`] |
 //! | caches, shared values and speed | [`cached`], [`pool`], [`recent`], [`sorting`] |
 //! | tests of a machine's determinism, `Clone`, `Eq` and `Hash`, which can make a node fail | [`determinism`], [`identity`] |
 //! | a protocol with a monitor in its states | [`monitor`] |
 //! | display of a path as a trace | [`record`] |
 
+pub(crate) mod actor_obstacle;
 pub(crate) mod any;
 pub(crate) mod cached;
 pub(crate) mod coverage;

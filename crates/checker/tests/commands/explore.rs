@@ -24,16 +24,25 @@ impl Drop for Explorer {
 
 impl Explorer {
     pub(crate) fn start(arguments: &[&str]) -> Explorer {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-checker"));
+        let program = Path::new(env!("CARGO_BIN_EXE_quorate-checker"));
+        Explorer::start_in(program, arguments).expect("the explorer opens")
+    }
+
+    /// Starts the explorer of `program`; `None` if that refuses the arguments.
+    pub(crate) fn start_in(program: &Path, arguments: &[&str]) -> Option<Explorer> {
+        let mut command = Command::new(program);
         command.arg("explore").args(arguments);
         let command = command.args(["--address", "127.0.0.1:0"]);
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut told = String::new();
         let mut lines = BufReader::new(process.stdout.take().unwrap());
         lines.read_line(&mut told).unwrap();
-        let address = told.split("http://").nth(1).unwrap();
+        let Some((_, address)) = told.split_once("http://") else {
+            assert_eq!(process.wait().unwrap().code(), Some(2), "{arguments:?}");
+            return None;
+        };
         let address = address.split(' ').next().unwrap().to_owned();
-        Explorer { process, address }
+        Some(Explorer { process, address })
     }
 
     /// The status line and the body.

@@ -12,3 +12,4 @@ mod new;
 mod playgrounds;
 mod prove;
 mod simulate;
+mod stateright_page;

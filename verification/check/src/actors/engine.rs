@@ -7,10 +7,10 @@
 //! On the unordered network, the engine also searches Quorate's own model, and requires that both reach exactly the same machine
 //! and disk states. `cargo xtask mutants --actors` requires that both find a mutant.
 
-use crate::{CheckError, Checks, Engine, Evidence, Finding, Run, Settings, Task};
-use quorate_model::actors::ActorNetwork;
+use crate::{CheckError, Checks, Engine, Evidence, Run, Settings, Task};
+use quorate_model::actors::{ActorNetwork, ActorObstacle};
 use quorate_model::note::Note;
-use quorate_model::{Bound, Category, NO_DEADLOCK_WITHOUT_LOSSES, Stop, Verdict};
+use quorate_model::{Bound, NO_DEADLOCK_WITHOUT_LOSSES, Stop, Verdict};
 
 /// Separates the name of a configuration from that of its network.
 pub(crate) const MARK: &str = " (actors, ";
@@ -66,29 +66,23 @@ struct Candidate {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Obstacle {
     TooLarge,
-    LosesDisks,
-    /// The actor model has no monitors, so it cannot follow a machine with its rules.
-    Linked,
-    NoProtocol,
-    OtherNetwork,
+    OfModel(ActorObstacle),
 }
 
 impl Obstacle {
     /// The obstacle that is known without a search, if there is one.
     fn of(task: &mut dyn Task) -> Option<Self> {
-        match crate::link::is_linked_search(task) {
-            true => Some(Obstacle::Linked),
-            false => task.tuning_mut().is_none().then_some(Obstacle::NoProtocol),
-        }
+        let is_plain = task.tuning_mut().is_none();
+        let obstacle = task.declared().actor_obstacle;
+        (obstacle.or(is_plain.then_some(ActorObstacle::NoProtocol))).map(Obstacle::OfModel)
     }
 
-    fn text(self) -> &'static str {
+    fn text(self) -> String {
         match self {
-            Obstacle::TooLarge => "too large for the actor model unless --configuration names it",
-            Obstacle::LosesDisks => "the actor model cannot lose or damage a disk",
-            Obstacle::Linked => "the actor model cannot be compared with proved rules",
-            Obstacle::NoProtocol => "only the model of a machine has an actor model",
-            Obstacle::OtherNetwork => "the actor model checks it only with --network unordered",
+            Obstacle::TooLarge => {
+                "too large for the actor model unless --configuration names it".to_owned()
+            }
+            Obstacle::OfModel(obstacle) => obstacle.to_string(),
         }
     }
 }
@@ -150,8 +144,9 @@ impl Checks {
                     }
                     Err(obstacle) => {
                         counts.too_large += usize::from(obstacle == Obstacle::TooLarge);
-                        counts.losing_disks += usize::from(obstacle == Obstacle::LosesDisks);
-                        self.leave_out(engine, &part, obstacle.text());
+                        counts.losing_disks +=
+                            usize::from(obstacle == Obstacle::OfModel(ActorObstacle::LosesDisks));
+                        self.leave_out(engine, &part, &obstacle.text());
                     }
                 }
             }
@@ -229,7 +224,7 @@ fn measure(
     if let Some(obstacle) = Obstacle::of(&mut *task) {
         return Ok(Err(obstacle));
     }
-    // Without a limit, a few steps suffice to see whether disks are lost.
+    // Without a limit, a few steps suffice to see which networks the configuration needs.
     let limit = transitions_max.unwrap_or(10_000);
     let limit = match task.engine() {
         Engine::Liveness => limit / TRANSITIONS_PER_STATE,
@@ -247,20 +242,11 @@ fn measure(
     // A search may end before it notices the limit, or find a lasso in spite of it. Its count is the same in every shard.
     let is_within = run.count("states") < Some(limit);
     let is_small = is_within && matches!(run.stopped, None | Some(Stop::Violation));
-    Ok(if loses_disks(&run) {
-        Err(Obstacle::LosesDisks)
-    } else if is_small || transitions_max.is_none() {
+    Ok(if is_small || transitions_max.is_none() {
         Ok(Candidate::new(index, &run))
     } else {
         Err(Obstacle::TooLarge)
     })
-}
-
-fn loses_disks(run: &Run) -> bool {
-    let coverage = run.coverage();
-    let (mut steps, mut requests) = (coverage.of(Category::Step), coverage.of(Category::Request));
-    steps.any(|(step, _)| step == "lost disk")
-        || requests.any(|(kind, _)| quorate_model::DAMAGE_REQUESTS.contains(&kind))
 }
 
 impl Candidate {
@@ -298,7 +284,7 @@ impl Candidate {
             networks.retain(|network| *network == ActorNetwork::Unordered);
         }
         match networks.is_empty() {
-            true => Err(Obstacle::OtherNetwork),
+            true => Err(Obstacle::OfModel(ActorObstacle::OtherNetwork)),
             false => Ok(networks),
         }
     }
@@ -311,16 +297,26 @@ fn required_network(run: &Run) -> Option<ActorNetwork> {
     })
 }
 
-/// Makes the property undecided, because its verdict on a network that the protocol does not use can be wrong either way.
-fn withdraw_deadlock_without_losses(run: &mut Run) {
-    let mut findings = run.findings.iter_mut();
-    if let Some(finding) = findings.find(|one| one.property == NO_DEADLOCK_WITHOUT_LOSSES) {
-        let reason =
-            "this network loses or repeats messages without limit; use `--network unordered`";
-        finding.verdict = Verdict::Undecided;
-        finding.length = None;
-        finding.evidence = Some(Evidence::Text(reason.to_owned()));
-    }
+/// Withdraws the verdicts that say nothing about the protocol, because `network` is not its own.
+fn withdraw(run: &mut Run, network: ActorNetwork) {
+    run.assumed
+        .extend((network == ActorNetwork::Ordered).then(|| Note::Ordered.into()));
+    run.findings.retain_mut(|finding| {
+        match network.objection(&finding.property, finding.verdict) {
+            // Another network can have the example, so its absence fails no check.
+            Some(reason) if finding.verdict == Verdict::NotFound => {
+                run.assumed.push(reason);
+                return false;
+            }
+            Some(reason) => {
+                finding.verdict = Verdict::Undecided;
+                finding.length = None;
+                finding.evidence = Some(Evidence::Text(reason));
+            }
+            None => {}
+        }
+        true
+    });
 }
 
 impl ActorTask {
@@ -369,19 +365,8 @@ impl Task for ActorTask {
         run.within = Self::applicable(self.network, run.within);
         // The actors do not record whether a node sends such a message.
         run.assume(Note::OwnMessages);
-        let is_foreign =
-            self.network != ActorNetwork::Unordered && required_network(&run).is_none();
-        if is_foreign {
-            withdraw_deadlock_without_losses(&mut run);
-        }
-        if is_foreign && self.network == ActorNetwork::Ordered {
-            run.assumed.push(Note::Ordered.into());
-            // Some states can be reached only by reordering or duplicating messages.
-            let unreached = run
-                .findings
-                .extract_if(.., |one| one.verdict == Verdict::NotFound);
-            let notes = unreached.map(|Finding { property, .. }| Note::NotReached { property });
-            run.assumed.extend(notes.map(String::from));
+        if self.network != ActorNetwork::Unordered && required_network(&run).is_none() {
+            withdraw(&mut run, self.network);
         }
         Ok(run)
     }

@@ -88,14 +88,12 @@ impl CheckArgs {
             return String::new();
         }
         let too_large = self.actor_transitions_max().map(grouped);
-        let too_large = too_large.map(|limit| format!(" or have over {limit} transitions"));
+        let too_large = too_large.map(|limit| {
+            format!("note: the engine `actors` first measures its configurations, and leaves out those that have over {limit} transitions\n")
+        });
         let shards = self.shard.map(
-            |_| "note: it then divides the rest among the shards, so this list has all shards\n",
+            |_| "note: the engine `actors` divides its configurations by their sizes, so this list has all shards\n",
         );
-        format!(
-            "note: the engine `actors` first measures its configurations, and leaves out those that lose disks{}\n{}",
-            too_large.unwrap_or_default(),
-            shards.unwrap_or_default()
-        )
+        too_large.unwrap_or_default() + shards.unwrap_or_default()
     }
 }

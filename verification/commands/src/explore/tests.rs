@@ -56,6 +56,7 @@ fn stateright_opens_the_small_configuration_instead_of_the_playground() {
             .to_owned()
     };
     assert_eq!(first("explore"), PLAYGROUND);
+    assert_eq!(first("explore --configuration small"), "small");
     assert_eq!(
         first("explore --stateright --configuration play"),
         PLAYGROUND

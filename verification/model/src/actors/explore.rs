@@ -34,7 +34,8 @@ const NO_LIVENESS: &str = "This page neither shows nor searches the liveness pro
 ///
 /// # Errors
 ///
-/// If the configuration is a plain model, if the address cannot be bound, or if stateright's server ends.
+/// If the actor model cannot check the configuration, as with a plain model or lost disks, if the address cannot be bound,
+/// or if stateright's server ends.
 pub fn explore_in_stateright(
     configuration: &Explorable,
     network: ActorNetwork,
@@ -62,10 +63,11 @@ pub fn explore_in_stateright_as(
     address: SocketAddr,
     ready: impl FnOnce(SocketAddr),
 ) -> io::Result<()> {
+    let model = configuration.actors(network).map_err(io::Error::other)?;
     let listener = TcpListener::bind(address)?;
     let address = listener.local_addr()?;
     let control = Arc::<Control>::default();
-    let stateright = start(configuration, network, Arc::clone(&control))?;
+    let stateright = start(Served::new(model.clone(), Arc::clone(&control)))?;
     let heading = configuration.heading();
     let no_search = match heading.promises.is_empty() {
         true => heading.no_search.and(Some(NO_SEARCH)),
@@ -76,6 +78,7 @@ pub fn explore_in_stateright_as(
         title => format!("{name}: {title}"),
     };
     let mut page = Page {
+        model,
         title,
         no_search,
         main_invariants: heading.main_invariants.clone(),
@@ -114,14 +117,7 @@ fn next_request(server: &Server, gate: &RwLock<()>) -> io::Result<Request> {
 }
 
 /// Starts stateright's server, and returns its address once it accepts connections.
-fn start(
-    configuration: &Explorable,
-    network: ActorNetwork,
-    control: Arc<Control>,
-) -> io::Result<SocketAddr> {
-    let model = configuration.actors(network);
-    let model = model.ok_or_else(|| io::Error::other("a plain model has no actor model"))?;
-    let model = Served::new(model, control);
+fn start(model: Served) -> io::Result<SocketAddr> {
     // stateright panics if it cannot bind an address, and does not report the port that it got.
     let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
     let server = thread::spawn(move || drop(model.checker().serve(address)));

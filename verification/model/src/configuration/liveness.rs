@@ -4,6 +4,7 @@
 //! is slower. A protocol that is used as a [`LivenessCheck`] directly gets its own search only in an optimised build.
 
 use crate::liveness::{decide_any, decide_typed};
+use crate::system::actor_obstacle::ActorObstacle;
 use crate::system::any::AnyProtocol;
 use crate::{Bound, CheckError, Counterexample, Covered, Declared, Explorable, LivenessReport};
 use crate::{Options, Protocol, Replay, ReplayMismatch, Tuning, check_liveness_covered};
@@ -60,7 +61,10 @@ impl<P: Protocol> LivenessCheck for P {
     }
 
     fn declared(&self) -> Declared {
-        Declared::of(self)
+        Declared {
+            actor_obstacle: ActorObstacle::of_liveness(self),
+            ..Declared::of(self)
+        }
     }
 
     fn change_bound(&mut self, name: &str, limit: u64) -> bool {

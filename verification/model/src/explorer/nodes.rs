@@ -6,6 +6,7 @@ use super::{MAIN_INVARIANTS_MAX, impossible, lassos, search};
 use crate::report::trace::COPY;
 use crate::search::actors::{ActorNetwork, QuorateProtocol};
 use crate::search::state_text::violation;
+use crate::system::actor_obstacle::ActorObstacle;
 use crate::system::any::AnyProtocol;
 use crate::system::record::PathStep;
 use crate::system::step::lose;
@@ -175,8 +176,16 @@ impl Subject for Nodes {
         }
     }
 
-    fn actors(&self, network: ActorNetwork) -> Option<QuorateProtocol> {
-        Some(QuorateProtocol::new(self.searched(), network))
+    fn actors(&self, network: ActorNetwork) -> Result<QuorateProtocol, ActorObstacle> {
+        let obstacle = match self.is_for_liveness {
+            true => ActorObstacle::of_liveness(self.system.protocol()),
+            false => ActorObstacle::of_safety(self.system.protocol()),
+        };
+        // The counts show whether a bound has removed a kind of step.
+        obstacle.map_or_else(
+            || Ok(QuorateProtocol::new(self.searched().counting(), network)),
+            Err,
+        )
     }
 }
 

@@ -11,6 +11,8 @@ pub(crate) use erased::{IN_FULL, NodeStates, QuorateProtocol};
 pub(crate) use model::{Actors, Snapshot, Stepper};
 pub use system::{ActorState, ActorSystem};
 
+use crate::note::Note;
+use crate::{NO_DEADLOCK_WITHOUT_LOSSES, Verdict};
 use stateright::actor::{Envelope, Network};
 use stateright::{Model, Path};
 use std::hash::Hash;
@@ -42,6 +44,21 @@ impl ActorNetwork {
             (false, true) => ActorNetwork::Duplicating,
             (false, false) => ActorNetwork::Unordered,
         }
+    }
+
+    /// The reason why `verdict` on `property` says nothing about the protocol, if this network is not the protocol's own.
+    #[doc(hidden)]
+    pub fn objection(self, property: &str, verdict: Verdict) -> Option<String> {
+        if property == NO_DEADLOCK_WITHOUT_LOSSES {
+            let reason =
+                "this network loses or repeats messages without limit; use `--network unordered`";
+            return Some(reason.to_owned());
+        }
+        // Some states can be reached only by reordering or duplicating messages.
+        (self == ActorNetwork::Ordered && verdict == Verdict::NotFound).then(|| {
+            let property = property.to_owned();
+            Note::NotReached { property }.into()
+        })
     }
 
     /// The network's name.

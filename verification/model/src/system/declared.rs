@@ -1,5 +1,6 @@
 //! The properties that a configuration declares, known before any search.
 
+use crate::system::actor_obstacle::ActorObstacle;
 use crate::{Pattern, Protocol};
 use std::collections::HashSet;
 
@@ -17,6 +18,9 @@ pub struct Declared {
     /// The order of timers that its searches assume; see [`Protocol::timer_waits`].
     #[doc(hidden)]
     pub timer_waits: Vec<(Pattern, Pattern)>,
+    /// The reason why the actor model cannot repeat the search, if the protocol has one.
+    #[doc(hidden)]
+    pub actor_obstacle: Option<ActorObstacle>,
 }
 
 impl Declared {
@@ -35,6 +39,7 @@ impl Declared {
                 false => Vec::new(),
             },
             timer_waits: protocol.timer_waits().to_vec(),
+            actor_obstacle: ActorObstacle::of_safety(protocol),
         }
     }
 }

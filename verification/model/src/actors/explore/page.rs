@@ -7,11 +7,12 @@
 //!   of a counterexample, so both boxes are removed.
 //! - Every property is "Searching" before the search has begun, and for ever if there is no search.
 //! - Every invariant "holds" after a search that has panicked, or that had no initial state.
+//! - A property has a verdict although `check` leaves it undecided, as when a bound removes a kind of step.
 
-use crate::escape;
 use crate::explorer::{Answer, content};
-use crate::search::actors::IN_FULL;
-use serde_json::{Map, Value};
+use crate::search::actors::{IN_FULL, QuorateProtocol};
+use crate::{Verdict, escape};
+use serde_json::{Map, Value, json};
 use tiny_http::Response;
 
 /// The script that rearranges stateright's page. It must run before stateright's own.
@@ -22,8 +23,11 @@ const THEIR_SCRIPT: &str = "<script src=\"app.js\">";
 const THEIR_SEARCH: &str =
     r#"<button type="submit" onclick="runToCompletion()">Run to completion</button>"#;
 
+/// The reason why no invariant holds if [`crate::System::hidden_violation`] finds one.
+const HIDDEN: &str = "`check` finds a violation that depends on a field which `Eq` and `Hash` omit";
+
 /// Each text of stateright's script with its replacement.
-const SCRIPT_EDITS: [(&str, &str); 5] = [
+const SCRIPT_EDITS: [(&str, &str); 6] = [
     // With relative addresses, the page also works behind a proxy that adds a prefix.
     ("fetch('/.", "fetch('."),
     ("fetch(`/.", "fetch(`."),
@@ -32,11 +36,17 @@ const SCRIPT_EDITS: [(&str, &str); 5] = [
         "return '🔎 Searching: '",
         "return window.hasBegun ? '🔎 Searching: ' : 'Not checked yet: '",
     ),
+    (
+        "status.recentPath =",
+        "status.properties.unshift(...arguments[0].undecided ?? []); status.recentPath =",
+    ),
     ("(refreshStatus, 5000)", "(refreshStatus, 1000)"),
 ];
 
 /// The page of one configuration.
 pub(super) struct Page {
+    /// Shares its counts with the model that stateright searches.
+    pub(super) model: QuorateProtocol,
     pub(super) title: String,
     /// The reason why the configuration is not searched, if it is not.
     pub(super) no_search: Option<&'static str>,
@@ -97,12 +107,17 @@ impl Page {
             let is_empty = status.get("unique_state_count") == Some(&0.into());
             is_empty.then_some("the initial state is not within the bounds")
         };
+        let is_done = status.get("done") == Some(&true.into());
+        let generated = status.get("state_count").and_then(Value::as_u64);
+        let mut undecided = Vec::new();
         if let Some(Value::Array(properties)) = status.get_mut("properties") {
             // A property is its expectation, its name, and the path to an example or a counterexample.
             let has_path = |property: &Value| property[2].is_string();
             if failure.is_some() || self.no_search.is_some() {
                 properties.retain(has_path);
             }
+            let generated = usize::try_from(generated.unwrap_or(0)).unwrap_or(usize::MAX);
+            undecided = self.withdraw(properties, is_done.then_some(generated));
             // Violations come first, then the main invariants, the examples and the rest.
             properties.sort_by_key(|property| {
                 let is_invariant = property[0] == "Always";
@@ -120,6 +135,35 @@ impl Page {
         };
         status.insert("model".to_owned(), model.into());
         status.insert("has_begun".to_owned(), self.has_begun.into());
+        status.insert("undecided".to_owned(), undecided.into());
+    }
+
+    /// Removes the properties whose verdicts a check would not accept, and returns their lines for the page. A search that
+    /// has ended gives the number of states that it has `generated`.
+    fn withdraw(&self, properties: &mut Vec<Value>, generated: Option<usize>) -> Vec<Value> {
+        let hidden = generated.and_then(|states| self.model.watched().hidden_violation(states));
+        let mut lines = Vec::new();
+        properties.retain(|property| {
+            let name = property[1].as_str().unwrap_or_default();
+            let verdict = match (property[0] == "Always", property[2].is_string()) {
+                (true, true) => Verdict::Violated,
+                (false, true) => Verdict::Found,
+                _ if generated.is_none() => Verdict::Undecided,
+                (true, false) => Verdict::Holds,
+                (false, false) => Verdict::NotFound,
+            };
+            let is_hidden = verdict == Verdict::Holds && hidden.is_some();
+            let reason = self.model.objection(name, verdict);
+            let Some(reason) = reason.or_else(|| is_hidden.then(|| HIDDEN.to_owned())) else {
+                return true;
+            };
+            let name = format!("{name} ({reason})");
+            lines.push(
+                json!({ "summary": "⚠️ Undecided: ", "expectation": property[0], "name": name }),
+            );
+            false
+        });
+        lines
     }
 }
 

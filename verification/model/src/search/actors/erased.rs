@@ -7,7 +7,7 @@ use crate::search::state_text::violation;
 use crate::system::any::{AnyMachine, AnyProtocol};
 use crate::system::properties::{self, Judge};
 use crate::text::Spelling;
-use crate::{Action, Protocol, System, Trace};
+use crate::{Action, Protocol, System, Trace, Verdict};
 use stateright::Model;
 use std::collections::HashSet;
 use std::fmt::{self, Write};
@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(crate) const IN_FULL: &str = " in full: ";
 
 /// An [`ActorSystem`] whose states and steps have texts for stateright's page. The page shows this type's name.
+#[derive(Clone)]
 pub(crate) struct QuorateProtocol {
     actors: Arc<ActorSystem<AnyProtocol>>,
     reached: Option<Arc<NodeStates>>,
@@ -66,6 +67,21 @@ impl QuorateProtocol {
         &self.actors.system
     }
 
+    /// Whether the model runs on another network than the protocol's own.
+    pub(crate) fn is_on_foreign_network(&self) -> bool {
+        self.actors.network() != ActorNetwork::of(self.actors.system.protocol())
+    }
+
+    /// The reason why a check would not accept stateright's `verdict` on `property`, if it would not.
+    pub(crate) fn objection(&self, property: &str, verdict: Verdict) -> Option<String> {
+        let foreign = Some(self.actors.network()).filter(|_| self.is_on_foreign_network());
+        let of_network = foreign.and_then(|network| network.objection(property, verdict));
+        of_network.or_else(|| match verdict {
+            Verdict::Holds => self.watched().outcome().vacuity(property),
+            _ => None,
+        })
+    }
+
     /// See [`System::example`].
     pub(crate) fn example(
         &self,
@@ -78,7 +94,7 @@ impl QuorateProtocol {
             .into_iter()
             .map(|(at, by)| (at.state.view().clone(), by));
         // Shortening takes steps of Quorate's model, which the other networks may not allow.
-        let shortens = shortens && self.actors.network() == ActorNetwork::of(system.protocol());
+        let shortens = shortens && !self.is_on_foreign_network();
         system.example(slot, views.collect(), shortens)
     }
 

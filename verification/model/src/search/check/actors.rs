@@ -3,6 +3,7 @@
 use super::{Example, Plan, Planned, Running, Searched, Searching, Steps, Watched, judge};
 use crate::hash::fixed_hash;
 use crate::search::actors::{ActorNetwork, NodeStates, QuorateProtocol, SAME_STATES};
+use crate::system::actor_obstacle::ActorObstacle;
 use crate::system::any::AnyProtocol;
 use crate::{CheckError, Covered, Expectation, Options, PropertyReport, Protocol, Report};
 use crate::{System, Trace, Tuning, Verdict};
@@ -21,6 +22,9 @@ pub(super) fn check(
     options: Options,
     tuning: &Tuning,
 ) -> Result<Covered<Report>, CheckError> {
+    if let Some(obstacle) = ActorObstacle::of_safety(&**protocol) {
+        return Ok(planned.undecided(None, Some(obstacle.to_string())));
+    }
     let reached = Arc::new(NodeStates::default());
     let (searched, recorded) = (Arc::clone(protocol), Arc::clone(&reached));
     let begin = move |plan: &Plan<'_>| {

@@ -189,6 +189,28 @@ fn stateright_page_has_no_verdicts_after_a_panic() {
 }
 
 #[test]
+fn stateright_page_has_no_verdicts_that_a_check_leaves_undecided() {
+    let status = completed_in_stateright(|| {
+        let counter = endless("counter").at_most("count", 3, |state| {
+            state.machines().map(|Endless(count)| *count).sum()
+        });
+        Explorable::new(counter.whenever("untested", |_| false, |_| true))
+    });
+    let (decided, undecided) = (
+        status["properties"].to_string(),
+        status["undecided"].to_string(),
+    );
+    assert!(
+        decided.contains("no step panics") && !decided.contains("untested"),
+        "{status}"
+    );
+    assert!(
+        undecided.contains("untested (the premise holds in no state"),
+        "{status}"
+    );
+}
+
+#[test]
 fn stateright_search_expands_each_state_once() {
     static STEPS: AtomicUsize = AtomicUsize::new(0);
     let status = completed_in_stateright(|| {
