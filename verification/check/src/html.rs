@@ -11,8 +11,18 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 const STYLE: &str = include_str!("html.css");
 
-/// Where the diagram of a finding is, beside the page; none if it has none.
-pub(crate) type DiagramOf<'a> = &'a dyn Fn(&Run, &Finding) -> Option<String>;
+/// The files and texts that go with a finding. Paths are relative to the page.
+pub(crate) struct Attachments {
+    pub(crate) diagram: Option<String>,
+    /// The file of the counterexample.
+    pub(crate) file: Option<String>,
+    /// The command that replays that file.
+    pub(crate) replay: Option<String>,
+    /// The description of a known-bad design that the finding refutes.
+    pub(crate) mistake: Option<String>,
+}
+
+type AttachmentsOf<'a> = &'a dyn Fn(&Run, &Finding) -> Attachments;
 
 /// Appends a line to the page. Writing to a string cannot fail.
 macro_rules! put {
@@ -26,7 +36,7 @@ pub(crate) fn html(
     title: &str,
     now: SystemTime,
     outputs: &Outputs<'_>,
-    diagram: DiagramOf<'_>,
+    attached: AttachmentsOf<'_>,
 ) -> String {
     let (mut out, runs) = (String::new(), outputs.runs);
     let (title, date, version) = (escape(title), date(now), env!("CARGO_PKG_VERSION"));
@@ -62,7 +72,7 @@ pub(crate) fn html(
         );
     }
     out.push_str("</nav>\n");
-    failures(&mut out, runs, diagram);
+    failures(&mut out, runs, attached);
     for runs in protocols() {
         let name = &runs[0].protocol;
         put!(out, "<h2 id=\"{}\">{}</h2>", slug(name), escape(name));
@@ -70,10 +80,10 @@ pub(crate) fn html(
             assumptions(&mut out, runs);
         }
         properties(&mut out, runs);
-        gallery(&mut out, runs, diagram);
+        gallery(&mut out, runs, attached);
         out.push_str("<h3>Configurations</h3>\n");
         for run in runs {
-            configuration(&mut out, run, diagram);
+            configuration(&mut out, run, attached);
         }
     }
     out.push_str("</body>\n</html>\n");
@@ -118,7 +128,7 @@ fn style(has_passed: bool, has_failed: bool) -> &'static str {
     }
 }
 
-fn failures(out: &mut String, runs: &[Run], diagram: DiagramOf<'_>) {
+fn failures(out: &mut String, runs: &[Run], attached: AttachmentsOf<'_>) {
     for run in runs {
         for finding in run.findings.iter().filter(|one| one.has_failed()) {
             put!(
@@ -129,7 +139,17 @@ fn failures(out: &mut String, runs: &[Run], diagram: DiagramOf<'_>) {
                 escape(&run.title()),
                 run.engine.text(),
             );
-            if let Some(file) = diagram(run, finding) {
+            let attachments = attached(run, finding);
+            if let Some(file) = attachments.file {
+                put!(
+                    out,
+                    "<p><a href=\"{file}\">The counterexample's file</a> opens in the explorer.</p>"
+                );
+            }
+            if let Some(command) = attachments.replay {
+                put!(out, "<pre>{}</pre>", escape(&command));
+            }
+            if let Some(file) = attachments.diagram {
                 put!(out, "<img src=\"{file}\" alt=\"the steps as a diagram\"/>");
             }
             if let Some(evidence) = &finding.evidence {
@@ -195,7 +215,7 @@ fn properties(out: &mut String, runs: &[Run]) {
 }
 
 /// The diagrams of everything that was refuted as expected, and the first example of each `sometimes` property.
-fn gallery(out: &mut String, runs: &[Run], diagram: DiagramOf<'_>) {
+fn gallery(out: &mut String, runs: &[Run], attached: AttachmentsOf<'_>) {
     let mut figures = String::new();
     let mut shown: Vec<&str> = Vec::new();
     for run in runs {
@@ -204,17 +224,22 @@ fn gallery(out: &mut String, runs: &[Run], diagram: DiagramOf<'_>) {
                 Verdict::Found => !shown.contains(&finding.property.as_str()),
                 verdict => verdict == Verdict::Refuted,
             };
-            let Some(file) = diagram(run, finding).filter(|_| is_new) else {
+            let Attachments {
+                diagram, mistake, ..
+            } = attached(run, finding);
+            let Some(file) = diagram.filter(|_| is_new) else {
                 continue;
             };
             shown.push(&finding.property);
+            let mistake = mistake.map(|text| format!("<span>{}</span>", escape(&text)));
             put!(
                 figures,
-                "<figure><figcaption>{}<span class=\"soft\">{} · {}</span></figcaption>\
+                "<figure><figcaption>{}<span class=\"soft\">{} · {}</span>{}</figcaption>\
                  <a href=\"{file}\"><img loading=\"lazy\" src=\"{file}\" alt=\"the steps as a diagram\"/></a></figure>",
                 escape(&finding.property),
                 outcome(finding),
                 escape(&run.part),
+                mistake.unwrap_or_default(),
             );
         }
     }
@@ -226,7 +251,7 @@ fn gallery(out: &mut String, runs: &[Run], diagram: DiagramOf<'_>) {
     }
 }
 
-fn configuration(out: &mut String, run: &Run, diagram: DiagramOf<'_>) {
+fn configuration(out: &mut String, run: &Run, attached: AttachmentsOf<'_>) {
     let sizes = run
         .sizes()
         .map(|count| format!("{} {}", grouped(count.value), count.name));
@@ -256,7 +281,7 @@ fn configuration(out: &mut String, run: &Run, diagram: DiagramOf<'_>) {
     out.push_str("</table>\n<ul>\n");
     for finding in &run.findings {
         let line = format!("{}: {}", escape(&finding.property), outcome(finding));
-        let evidence = match (diagram(run, finding), &finding.evidence) {
+        let evidence = match (attached(run, finding).diagram, &finding.evidence) {
             (Some(file), _) => {
                 format!("<img loading=\"lazy\" src=\"{file}\" alt=\"the steps as a diagram\"/>")
             }

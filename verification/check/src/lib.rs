@@ -124,7 +124,7 @@ pub use undecided::undecided_reasons;
 #[doc(hidden)]
 pub use wrap::wrapped;
 #[doc(hidden)]
-pub use write::stem as file_stem;
+pub use write::{remove_reported_files, stem as file_stem};
 pub use write::{
     write_counterexamples, write_counterexamples_with_runs, write_diagrams, write_report,
 };

@@ -1,6 +1,6 @@
 //! Runs as files.
 
-use crate::html::html;
+use crate::html::{Attachments, html};
 use crate::{Engine, Evidence, Finding, Outputs, Run};
 use quorate_model::{Counterexample, Trace, Verdict};
 use std::collections::HashSet;
@@ -11,6 +11,10 @@ use std::time::SystemTime;
 
 /// File systems allow 255 bytes in a name. The rest is left for the engine, a number and the extension.
 const STEM_BYTES_MAX: usize = 220;
+
+/// The folders of a report.
+const DIAGRAMS: &str = "diagrams";
+const COUNTEREXAMPLES: &str = "counterexamples";
 
 /// Writes a sequence diagram of every counterexample into `directory`; returns the files.
 ///
@@ -23,34 +27,65 @@ pub fn write_diagrams(runs: &[Run], directory: &Path) -> io::Result<Vec<PathBuf>
 
 /// Writes the full report into `directory`: `index.html` with a diagram of every counterexample and example,
 /// `report.json`, `junit.xml`, `table.md`, and each counterexample as a text that [`replay`](quorate_model::replay())
-/// and the explorer read; returns the path of `index.html`.
+/// and the explorer read; returns the path of `index.html`. The diagrams and counterexamples of the directory's previous
+/// report are removed.
 ///
 /// # Errors
 ///
 /// If the directory cannot be made or a file not written.
 pub fn write_report(title: &str, runs: &[Run], directory: &Path) -> io::Result<PathBuf> {
-    Outputs::new(runs, &[]).write_report(title, directory)
+    Outputs::new(runs, &[]).write_report(title, directory, &|_| None, &|_, _| None)
+}
+
+/// Removes the diagrams and counterexamples that belong to the `report.json` in `directory`. Other files may be the user's.
+#[doc(hidden)]
+pub fn remove_reported_files(directory: &Path) {
+    let json = fs::read(directory.join("report.json")).unwrap_or_default();
+    let runs: Vec<Run> = serde_json::from_slice(&json).unwrap_or_default();
+    for named in named_traces(&runs) {
+        // A directory that cannot be changed fails when the next report is written.
+        let _ = fs::remove_file(directory.join(named.diagram()));
+        if let Some(file) = named.counterexample() {
+            let _ = fs::remove_file(directory.join(file));
+        }
+    }
 }
 
 impl Outputs<'_> {
-    /// Like [`write_report`]. Each file also names the checks that were left out.
+    /// Like [`write_report`]. Each file also names the checks that were left out. The page has the `description` of
+    /// each refuted design, and the command that can `replay` each counterexample's file.
     ///
     /// # Errors
     ///
     /// As [`write_report`].
-    pub fn write_report(&self, title: &str, directory: &Path) -> io::Result<PathBuf> {
+    pub fn write_report(
+        &self,
+        title: &str,
+        directory: &Path,
+        description: &dyn Fn(&Run) -> Option<String>,
+        replay: &dyn Fn(&Run, &Path) -> Option<String>,
+    ) -> io::Result<PathBuf> {
         fs::create_dir_all(directory)?;
-        draw(self.runs, &directory.join("diagrams"), |_| true)?;
-        write_counterexamples(self.runs, &directory.join("counterexamples"))?;
+        remove_reported_files(directory);
+        draw(self.runs, &directory.join(DIAGRAMS), |_| true)?;
+        write_counterexamples(self.runs, &directory.join(COUNTEREXAMPLES))?;
         let traces = named_traces(self.runs);
-        let diagram = |_: &Run, finding: &Finding| {
-            let named = traces
-                .iter()
-                .find(|one| std::ptr::eq(one.finding, finding))?;
-            Some(format!("diagrams/{}.svg", named.stem))
+        let attachments = |run: &Run, finding: &Finding| {
+            let mut named = traces.iter();
+            let named = named.find(|one| std::ptr::eq(one.finding, finding));
+            let file = named.and_then(NamedTrace::counterexample);
+            let is_design = run.engine == Engine::Safety && finding.verdict == Verdict::Refuted;
+            Attachments {
+                diagram: named.map(NamedTrace::diagram),
+                replay: file
+                    .as_ref()
+                    .and_then(|file| replay(run, &directory.join(file))),
+                file,
+                mistake: is_design.then(|| description(run)).flatten(),
+            }
         };
         let page = directory.join("index.html");
-        fs::write(&page, html(title, SystemTime::now(), self, &diagram))?;
+        fs::write(&page, html(title, SystemTime::now(), self, &attachments))?;
         fs::write(directory.join("junit.xml"), self.junit())?;
         fs::write(directory.join("table.md"), self.markdown())?;
         fs::write(directory.join("report.json"), self.json()?)?;
@@ -122,6 +157,19 @@ struct NamedTrace<'a> {
     finding: &'a Finding,
     trace: &'a Trace,
     stem: String,
+}
+
+impl NamedTrace<'_> {
+    /// The path of the diagram within a report.
+    fn diagram(&self) -> String {
+        format!("{DIAGRAMS}/{}.svg", self.stem)
+    }
+
+    /// The path of the counterexample's file within a report, if the finding has one.
+    fn counterexample(&self) -> Option<String> {
+        counterexample(self.run, self.finding)
+            .map(|_| format!("{COUNTEREXAMPLES}/{}.txt", self.stem))
+    }
 }
 
 /// All traces. Names that differ only in punctuation, or only after the length limit, get a number, so that no file

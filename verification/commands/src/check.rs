@@ -28,8 +28,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use quorate_check::{
     Checks, Engine, LeftOut, Outputs, Run, Settings, Shard, StepBudget, Table, assumptions,
-    conclusion, covered, passed, undecided, wrapped, write_counterexamples_with_runs,
-    write_diagrams,
+    conclusion, covered, passed, remove_reported_files, undecided, wrapped,
+    write_counterexamples_with_runs, write_diagrams,
 };
 use quorate_model::Search;
 
@@ -194,7 +194,7 @@ pub struct CheckArgs {
     #[arg(long, value_name = "DIR", default_value = ".")]
     diagrams: PathBuf,
 
-    /// What is printed of known-bad designs: nothing unless their protocol is named.
+    /// The mistakes of known-bad designs. They are printed only if their protocol is named.
     #[arg(skip)]
     descriptions: Descriptions,
 
@@ -250,9 +250,7 @@ impl CheckArgs {
         if let Some(file) = &self.replay {
             return replay(file, all, self.timeout.map(Duration::from_secs));
         }
-        if self.protocol.is_some() {
-            self.descriptions = descriptions(&all);
-        }
+        self.descriptions = descriptions(&all);
         let interrupt = on_interrupt()?;
         self.write_planned(&all);
         let unlinked = all.iter().map(Checks::unlinked_notes).collect();
@@ -307,6 +305,9 @@ impl CheckArgs {
     /// Empties the results of an earlier run, which would stay green if the options are wrong or a model cannot be built.
     /// A failure shows when the new results are written.
     fn empty_old_results(&self) {
+        if let Some(directory) = &self.report {
+            remove_reported_files(directory);
+        }
         let names = ["index.html", "junit.xml", "report.json", "table.md"];
         let report = self.report.iter();
         let report = report.flat_map(|directory| names.map(|name| directory.join(name)));
@@ -367,14 +368,21 @@ impl CheckArgs {
             Err(error) => failed("writing a diagram to", &self.diagrams, error),
         }
         match write_counterexamples_with_runs(runs, &self.diagrams) {
-            Ok(files) => lines.extend(files.iter().map(|(run, file)| self.replay_line(run, file))),
+            Ok(files) => {
+                let commands = files
+                    .iter()
+                    .map(|(run, file)| self.replay_command(run, file));
+                lines.extend(commands.map(|command| format!("replay: {command}")));
+            }
             Err(error) => failed("writing a counterexample to", &self.diagrams, error),
         }
         if let Some(directory) = &self.report {
             let shard = self.shard.map(|shard| format!(", shard {shard}"));
             let (scope, shard) = (self.scope.text(), shard.unwrap_or_default());
             let title = format!("{} check, scope {scope}{shard}", program());
-            match outputs.write_report(&title, directory) {
+            let description = |run: &Run| self.descriptions.get(&run.part).cloned();
+            let replay = |run: &Run, file: &Path| Some(self.replay_command(run, file));
+            match outputs.write_report(&title, directory, &description, &replay) {
                 Ok(page) => lines.push(format!("report: {}", page.display())),
                 Err(error) => failed("writing the report to", directory, error),
             }
@@ -394,7 +402,7 @@ impl CheckArgs {
     }
 
     /// The command names the protocol, because the file does not, and several protocols may have its configuration.
-    fn replay_line(&self, run: &Run, file: &Path) -> String {
+    fn replay_command(&self, run: &Run, file: &Path) -> String {
         let scope = match self.scope {
             ScopeName::Quick => String::new(),
             scope => format!(" --scope {}", scope.text()),
@@ -406,7 +414,7 @@ impl CheckArgs {
             // A configuration that was not selected may refuse the bounds, and a small one exists only if it is named.
             bounds += &self.selection();
         }
-        format!("replay: {program} check {protocol}{scope}{bounds} --replay {file}")
+        format!("{program} check {protocol}{scope}{bounds} --replay {file}")
     }
 
     /// The options that select configurations, each after a space.
@@ -431,7 +439,11 @@ impl CheckArgs {
         if outputs.left_out_count() > 0 {
             writeln!(out, "{}", outputs.left_out_text(self.tables))?;
         }
-        let designs = refuted(runs, &self.descriptions);
+        let designs = self
+            .protocol
+            .as_ref()
+            .map(|_| refuted(runs, &self.descriptions));
+        let designs = designs.unwrap_or_default();
         write!(out, "{designs}")?;
         // The last line is the only summary that a single refuted design needs.
         let is_one_design = runs.len() == 1 && !designs.is_empty() && passed(runs);

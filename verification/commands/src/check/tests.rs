@@ -189,6 +189,38 @@ fn a_counterexample_of_a_report_is_taken_again() {
 }
 
 #[test]
+fn a_report_has_only_its_own_counterexamples_and_says_how_to_replay_them() {
+    let folder = tempdir().unwrap();
+    let (report, elsewhere) = (folder.path().join("report"), text(folder.path()));
+    let check = |checks: fn() -> Checks| {
+        let line = Line::parse_from(["check", "--report", text(&report), "--diagrams", elsewhere]);
+        line.check.run(&|_| vec![checks()]).unwrap();
+        fs::read_to_string(report.join("index.html")).unwrap()
+    };
+    let page = check(|| Checks::new("echo").safety(silent(echo("one"))));
+    let file = "counterexamples/echo--one--silent.txt";
+    assert!(page.contains(&format!("<a href=\"{file}\">")), "{page}");
+    assert!(page.contains(" check echo --replay "), "{page}");
+    let own = report.join("counterexamples/my--own.txt");
+    fs::copy(report.join(file), &own).unwrap();
+
+    let page = check(|| {
+        Checks::new("echo").safety(Explained {
+            configuration: KnownBadDesign {
+                protocol: silent(echo("two")),
+                breaks: "silent",
+            },
+            description: "The mistake: it answers.",
+        })
+    });
+    assert!(page.contains("The mistake: it answers."), "{page}");
+    for old in [file, "diagrams/echo--one--silent.svg"] {
+        assert!(!report.join(old).exists(), "{old}");
+    }
+    assert!(own.exists());
+}
+
+#[test]
 fn a_report_is_a_page_with_its_diagrams() {
     let folder = tempdir().unwrap();
     let report = ["--report", text(folder.path())];
