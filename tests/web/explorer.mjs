@@ -33,6 +33,12 @@ const quiet = async (steps) => {
 };
 const screenshot = (name) => page.screenshot({ path: picture.replace(/(\.\w+)?$/, `-${name}$1`) });
 
+/** Whether the element is what the browser shows at both of its ends. */
+const isInSight = (locator) => locator.evaluate((own) => {
+  const { left, right, top, bottom } = own.getBoundingClientRect();
+  return [left + 2, right - 2].every((x) => own.contains(document.elementFromPoint(x, (top + bottom) / 2)));
+});
+const openFile = (text) => page.locator("#open").setInputFiles({ name: "file.txt", mimeType: "text/plain", buffer: Buffer.from(text) });
 const isDisabled = (id) => page.locator(id).isDisabled();
 
 // The page is served below a prefix and with a query, as by an editor's proxy.
@@ -191,8 +197,12 @@ await title(0);
 
 // A counterexample's file.
 const steps = "configuration: two nodes\nviolates: nothing\nn2 timer fires: Election\nn2 crashes\n";
-await page.locator("#open").setInputFiles({ name: "file.txt", mimeType: "text/plain", buffer: Buffer.from(steps) });
+await openFile(steps);
 await title(2);
+await page.locator("#wrong", { hasText: "do not reach a violation of “nothing”" }).waitFor();
+await openFile("something else");
+await page.locator("#wrong", { hasText: "not a counterexample" }).waitFor();
+assert.match(await page.title(), /two nodes, step 2$/, "a wrong file leaves the run as it is");
 await page.locator("#one-back").click();
 await title(1);
 await page.locator("#title").selectOption("a command and two leaders");
@@ -263,6 +273,15 @@ await page.locator("#closing", { hasText: "repeat for ever. Back to" }).waitFor(
 assert.equal(await page.locator("#diagram rect.cycle").count(), 1);
 await screenshot("liveness");
 
+// A reloaded link keeps its verdict, and the reasons of fairness leave room for the next steps and the properties.
+await page.reload();
+await page.locator("#properties").getByText("violated by this run").first().waitFor();
+await page.setViewportSize({ width: 1100, height: 700 });
+await page.getByText("Why this run is fair").click();
+for (const part of ["#choices button", "#properties li"]) assert.ok(await isInSight(page.locator(part).first()), `${part} is in sight`);
+await screenshot("fair");
+await page.setViewportSize({ width: 1280, height: 800 });
+
 // The mistake of a known-bad design is one click away.
 await page.goto(designs);
 await title(0);
@@ -270,6 +289,23 @@ await page.locator("#about", { hasText: "The mistake: " }).waitFor();
 await page.getByRole("button", { name: "Show the mistake" }).click();
 await page.locator("#properties").getByText("violated here").waitFor({ timeout: 120_000 });
 await screenshot("mistake");
+
+// The table shows the cell that the last step has changed.
+const showMistake = async (design) => {
+  await page.locator("#title").selectOption(design);
+  await title(0);
+  await page.getByRole("button", { name: "Show the mistake" }).click();
+  await page.locator("#properties").getByText("violated here").waitFor({ timeout: 120_000 });
+};
+await showMistake("Paxos that accepts without promising");
+assert.ok(await isInSight(page.locator("#nodes mark").last()), "the changed cell is in sight");
+await screenshot("changed");
+
+// The search for a mistake ends with it, although this design has no last state. The invariant stays red in other states.
+await showMistake("a region that stamps a received trace as its own write");
+await page.locator("#searched", { hasText: "until it was stopped" }).waitFor();
+await page.locator("#restart").click();
+await page.locator("#properties .bad", { hasText: "violated in another state" }).waitFor();
 
 // stateright's page opens in the initial state, with its steps in sight, and has no verdicts before its search.
 await page.goto(stateright);

@@ -3,6 +3,7 @@
 use super::{Background, Searched, Searching};
 use crate::liveness::decide_any;
 use crate::system::any::AnyProtocol;
+use crate::text::line;
 use crate::{Counterexample, Cycle, LivenessFinding, LivenessReport, Stop, Trace, Tuning, Verdict};
 use std::sync::Arc;
 
@@ -11,14 +12,20 @@ use std::sync::Arc;
 pub(crate) struct Lasso {
     pub(super) steps: Vec<String>,
     pub(super) cycle: Cycle,
+    /// The liveness property that the run violates; `None` if it only shows why one is undecided.
+    pub(super) violates: Option<String>,
 }
 
 impl Lasso {
     /// The lasso of `trace`, if it is one. Some of `steps` may precede the trace's own.
-    pub(crate) fn new(trace: &Trace, steps: Vec<String>) -> Option<Self> {
+    pub(crate) fn new(trace: &Trace, steps: Vec<String>, violates: Option<&str>) -> Option<Self> {
         let mut cycle = trace.cycle.clone()?;
         cycle.after += steps.len().saturating_sub(trace.steps.len());
-        Some(Lasso { steps, cycle })
+        Some(Lasso {
+            steps,
+            cycle,
+            violates: violates.map(line),
+        })
     }
 }
 
@@ -59,7 +66,8 @@ pub(crate) fn of_liveness(
         // A trace without a length is only a reason.
         let steps = finding.length.and(finding.trace.as_ref()).map(&steps_of);
         let both = finding.trace.as_ref().zip(steps.clone());
-        let lasso = both.and_then(|(trace, steps)| Lasso::new(trace, steps));
+        let violates = (finding.verdict != Verdict::Undecided).then(|| finding.title());
+        let lasso = both.and_then(|(trace, steps)| Lasso::new(trace, steps, violates.as_deref()));
         searched.lassos.extend(lasso);
         let text = verdict(finding, steps.as_ref().map_or(0, Vec::len));
         searched

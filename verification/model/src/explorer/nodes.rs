@@ -171,7 +171,9 @@ impl Subject for Nodes {
         };
         match crate::liveness::replay(protocol, &own, &Tuning::of(&self.system.bounds)) {
             Ok(replay) if replay.violated_instead().is_some() => None,
-            Ok(Replay::Violated(trace)) => Lasso::new(&trace, lassos::steps(&trace)),
+            Ok(Replay::Violated(trace)) => {
+                Lasso::new(&trace, lassos::steps(&trace), Some(&own.violates))
+            }
             _ => None,
         }
     }

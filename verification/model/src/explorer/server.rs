@@ -10,8 +10,8 @@
 
 use super::menu::{Group, Section, sections};
 use super::{Explorable, Heading, Route, Settle, View};
-use crate::Counterexample;
 use crate::text::{line, panic_text};
+use crate::{Counterexample, Expectation};
 use serde::Serialize;
 use std::io::{self, Cursor, Read, Write};
 use std::net::TcpListener;
@@ -149,6 +149,10 @@ struct Place<'a> {
     view: View,
     /// The cycle, if the steps are a lasso.
     cycle: Option<CycleText<'a>>,
+    /// The property that the request names as violated, if its steps do not violate it.
+    unreached: Option<String>,
+    /// Whether the request is no counterexample of these configurations, so that this is only the first state.
+    is_refused: bool,
 }
 
 #[derive(Serialize)]
@@ -157,6 +161,8 @@ struct CycleText<'a> {
     after: usize,
     closing: String,
     fairness: &'a [String],
+    /// For each liveness property, whether the run is known to violate it.
+    violates: Vec<bool>,
 }
 
 impl Explorer<'_> {
@@ -243,8 +249,10 @@ impl Explorer<'_> {
             counterexample.steps = lasso.steps;
         }
         let own = &self.configurations[configuration];
-        let mut lassos = own.lassos.iter().filter(|_| settle.is_none());
-        let lasso = lassos.find(|lasso| lasso.steps == counterexample.steps);
+        let lassos = own.lassos.iter().filter(|_| settle.is_none());
+        let lassos = Vec::from_iter(lassos.filter(|lasso| lasso.steps == counterexample.steps));
+        let violates = |name: &str| lassos.iter().any(|one| one.violates == Some(line(name)));
+        let lasso = lassos.first().copied();
         let route = Route {
             steps: &counterexample.steps,
             violates: &counterexample.violates,
@@ -257,7 +265,15 @@ impl Explorer<'_> {
             after: lasso.cycle.after,
             closing: lasso.cycle.closing(lasso.steps.len()),
             fairness: &lasso.cycle.fairness,
+            violates: Vec::from_iter(own.heading.promises.iter().map(|name| violates(name))),
         });
+        let mut properties = place.view.now.properties.iter();
+        let is_reached = violates(&counterexample.violates)
+            || properties.any(|one| {
+                line(&one.name) == counterexample.violates
+                    && one.holds != (one.expectation == Expectation::Always)
+            });
+        place.unreached = (!is_reached).then(|| counterexample.violates.clone());
         place
     }
 
@@ -272,6 +288,7 @@ impl Explorer<'_> {
     fn refusal(&self, reason: String) -> Place<'_> {
         let mut place = self.place(0, &Route::default());
         place.view.wrong = Some(reason);
+        place.is_refused = true;
         place
     }
 
@@ -286,6 +303,8 @@ impl Explorer<'_> {
             heading: &configuration.heading,
             view: configuration.view(route),
             cycle: None,
+            unreached: None,
+            is_refused: false,
         }
     }
 }

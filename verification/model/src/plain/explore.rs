@@ -102,7 +102,9 @@ impl<M: SharedModel> Subject for Plain<M> {
         };
         match replay::liveness(self.scenario.clone(), &own) {
             Ok(replay) if replay.violated_instead().is_some() => None,
-            Ok(Replay::Violated(trace)) => Lasso::new(&trace, steps(&self.scenario, &trace)),
+            Ok(Replay::Violated(trace)) => {
+                Lasso::new(&trace, steps(&self.scenario, &trace), Some(&own.violates))
+            }
             _ => None,
         }
     }

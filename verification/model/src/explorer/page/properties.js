@@ -1,7 +1,7 @@
 // The properties of a configuration, and the search for examples and counterexamples of them.
 
 import { byId, element, keepFocus } from "./show.js";
-import { ask, go, here, refresh } from "./walk.js";
+import { ask, go, here, refresh, run } from "./walk.js";
 
 /** What searches have found, by configuration. */
 const searches = new Map();
@@ -35,7 +35,8 @@ function verdict({ expectation, holds, reason }, number, search) {
     return isWhole(search) && !found ? ["bad", `true in none of the ${states(search)} within the bounds`] : ["", ""];
   }
   if (!holds) return here.beyond ? ["soft", "false here, beyond the bounds"] : ["bad", `violated here${reason ? `: ${reason}` : ""}`];
-  if (!isWhole(search) || found) return ["", ""];
+  if (found) return ["bad", "violated in another state"];
+  if (!isWhole(search)) return ["", ""];
   return undecided ? ["bad", undecided] : ["good", `holds in all ${states(search)} within the bounds`];
 }
 
@@ -58,7 +59,8 @@ function line(property, number, search) {
 
 /** The line of a liveness property. Only a search can judge it, because it is about whole runs. */
 function promiseLine(name, number, search) {
-  const [text, isExpected] = search?.verdicts[number] ?? ["", true];
+  const known = run.cycle?.violates[number] ? ["violated by this run", false] : ["", true];
+  const [text, isExpected] = search?.verdicts[number] ?? known;
   const words = element("span", [`liveness: ${name} `, element("span", text, { className: isExpected ? "good" : "bad" })]);
   const steps = element("button", search?.found[number] ? "counterexample" : "steps", { title: name, onclick: () => want(number) });
   return { element: element("li", stepsOf(search, number) ? [words, steps] : words), rank: 0 };
@@ -88,12 +90,12 @@ export function showProperties() {
 /** The property that a known-bad design breaks, by its number. */
 const mistake = () => here.now.properties.findIndex((property) => property.name === here.breaks);
 
-/** Goes to the example of a property, once there is one. */
-function want(number) {
+/** Goes to the example of a property, once there is one. With `isOnly`, a search that begins for it also ends there. */
+function want(number, isOnly = false) {
   wanted = number;
   showProperties();
   if (stepsOf(searches.get(here.title), number)) showWanted();
-  else search(here.title);
+  else search(here.title, isOnly ? number : undefined);
 }
 
 /** A state is reached: nothing is wanted any more. */
@@ -114,8 +116,11 @@ function showWanted() {
   if (steps) go(here.title, steps);
 }
 
-/** Searches the states of a configuration, and shows the progress. The program ends a search that is not polled any more. */
-async function search(title) {
+/**
+ * Searches the states of a configuration, at most until the property `goal` has its steps, and shows the progress. The program
+ * ends a search that is not polled any more.
+ */
+async function search(title, goal) {
   if (running.has(title)) return;
   running.add(title);
   // The previous search may have ended before its stop was sent.
@@ -133,7 +138,8 @@ async function search(title) {
         else if (progress.done && here.promises.length) refresh();
       }
       // A timer would not do, because browsers throttle those of a hidden tab.
-      if (!progress.done) await ask("/pause");
+      if (stepsOf(progress, goal)) stopping.add(title);
+      else if (!progress.done) await ask("/pause");
     }
   } catch (error) {
     // The program has ended, and its search with it.
@@ -145,7 +151,7 @@ async function search(title) {
   }
 }
 
-byId("mistake").onclick = () => want(mistake());
+byId("mistake").onclick = () => want(mistake(), true);
 byId("search").onclick = () => {
   if (running.has(here.title)) stopping.add(here.title);
   else search(here.title);

@@ -128,6 +128,16 @@ function parts({ now, before }) {
   });
 }
 
+/** Scrolls sideways to the changed cells, between the names and the buttons. If they do not all fit, the last one is shown. */
+function revealChanges() {
+  const changed = [...byId("nodes").querySelectorAll("tbody td:has(mark, del)")];
+  changed.sort((one, other) => one.offsetLeft - other.offsetLeft);
+  for (const cell of changed.length ? [changed[0], changed.at(-1)] : []) {
+    const [name, own, buttons] = [cell.parentNode.firstChild, cell, cell.parentNode.lastChild].map((one) => one.getBoundingClientRect());
+    byId("table").scrollLeft += Math.min(Math.max(Math.ceil(own.right - buttons.left), 0), Math.ceil(own.left - name.right));
+  }
+}
+
 export function showNodes(place) {
   const { kind, now, before } = place;
   const isFull = kind === "nodes" && byId("all-fields").checked;
@@ -135,6 +145,7 @@ export function showNodes(place) {
   byId("nodes").className = kind === "nodes" && !isFull ? "columns" : "";
   byId("nodes").replaceChildren(...(kind !== "nodes" ? parts : isFull ? allFields : summary)(place));
   Object.assign(byId("table"), { scrollTop, scrollLeft });
+  if (byId("nodes").className) revealChanges();
   const known = before?.clients.split(" · ");
   const client = (text, number) => [number ? " · " : "", !known || known.includes(text) ? text : element("mark", text)];
   byId("clients").replaceChildren(...now.clients ? now.clients.split(" · ").flatMap(client) : ["nothing asked yet"]);

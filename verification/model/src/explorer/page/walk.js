@@ -48,8 +48,10 @@ const decoded = (part) => { try { return decodeURIComponent(part); } catch { ret
 const file = (title, steps) => [`configuration: ${title}`, "violates: unknown", ...steps].join("\n");
 
 /** Shows the state that a counterexample's file leads to, after the steps that the route `path` adds. */
-async function arrive(text, { isNew = true, isWhole = false, path = "/state" } = {}) {
+async function arrive(text, { isNew = true, isWhole = false, isFile = false, path = "/state" } = {}) {
   const place = await ask(path, text);
+  if (isFile && place.is_refused) throw new Error(place.wrong);
+  if (isFile && place.unreached) place.wrong = `The file’s steps do not reach a violation of “${place.unreached}”. ${place.wrong ?? ""}`;
   if (skipsSyncs) Object.assign(place, { before: place.before_syncs ?? place.before, details: place.details_with_syncs });
   const there = address(place.title, place.steps);
   // A link that fails stays in the address, because it may fit after a restart with other options.
@@ -80,8 +82,8 @@ export const skipSyncs = (isOn) => inTurn(async () => {
   if (isOn && here && at() === length()) await arrive(file(here.title, here.steps), { path: "/sync" });
 });
 
-/** Opens the text of a file. */
-export const open = (text) => inTurn(() => arrive(text, { isWhole: true }));
+/** Opens the text of a file. A wrong file leaves the run as it is. */
+export const open = (text) => inTurn(() => arrive(text, { isWhole: true, isFile: true }));
 
 /** Goes to a place in the run, by its number of steps. */
 export function walk(to) {
