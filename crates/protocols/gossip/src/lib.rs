@@ -217,13 +217,13 @@ impl Machine for Gossip {
         Some(records)
     }
 
-    /// The result is always complete, and is better the more peers have answered. The records name their dots, so the
-    /// repair needs no outline.
+    /// Needs all peers, unless an intact one has every write that the damaged log mentions. The records name their dots, so
+    /// the repair needs no outline.
     fn repair(
         config: &Config,
         own: Remains<'_, Record>,
         peers: Vec<Remains<'_, Record>>,
     ) -> Repair<Record> {
-        Repair::Complete(repair::records(config, own, peers))
+        repair::records(config, own, peers)
     }
 }

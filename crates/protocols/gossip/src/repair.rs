@@ -6,58 +6,60 @@
 //! again under new dots, with their old timestamps. The replica continues as a new actor, because tokens may have dots
 //! that only the lost records had.
 //!
-//! The repair never waits for absent members. While one is absent, the replica writes again only its own versions that may
-//! not have reached all members, and pulls the rest later.
+//! Such a *copy* does not name its original, so it would survive a delete on an absent member. While a member is absent, the
+//! repair therefore needs an intact peer that has every write which the damaged log mentions. It then copies nothing.
+//!
+//! A lost merge can hide whether a delete had seen an older version. The repair assumes that it had, unless a record shows
+//! the two as siblings. The result is the same as if the older version had arrived in time.
 //!
 //! # Limits
 //!
 //! - A write without an intact copy is lost, and a token that covers it is never satisfied. If the write had replaced a
 //!   value, the key has either that value or none.
-//! - Until the replica has pulled the writes of an absent member, a key that one of them has changed can have no value.
-//! - If a lost record hides whether a write replaced the version of another actor, both stay as siblings.
-//! - A copy, which is a version that is written again, does not name its original. A write that has seen only one of the
-//!   two therefore leaves the other, so **an overwritten or deleted value can return** as a sibling of that write. With
-//!   last-writer-wins the timestamps hide it, unless the write is a delete whose tombstone was purged before the two met.
-//! - Records from before a compaction can look like the beginning of a log. If that whole compaction is lost, the replica
-//!   can claim one of its own writes without the writes before it, and keep a value which that write replaced.
-//! - A replica can keep an old value that an absent member has removed. This needs a damaged compaction, and that no
-//!   answering member has an intact record of the removal. The checksums show the difference, and the next write of the key
-//!   ends it.
+//! - If a lost record hides whether a put replaced the version of another actor, both stay as siblings.
+//! - If a write is lost on all members, two of them that are repaired at the same time both copy the later ones. Until the
+//!   copies meet, a write replaces only one of them.
 
 use crate::dots::Dots;
 use crate::{Actor, Config, Delta, Dot, Item, Record, Snapshot, Store, Token, Version, compact};
 use bytes::Bytes;
 use quorate_clocks::HybridTime;
-use quorate_machine::{NodeId, Piece, Remains};
+use quorate_machine::{NodeId, Piece, Remains, Repair};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::Included;
 
-/// Returns the records of the repaired replica. See [`Machine::repair`](quorate_machine::Machine::repair).
+/// See [`Machine::repair`](quorate_machine::Machine::repair).
 pub(crate) fn records(
     config: &Config,
     own: Remains<'_, Record>,
     peers: Vec<Remains<'_, Record>>,
-) -> Vec<Record> {
+) -> Repair<Record> {
     let store = match own.has_gaps {
         false => replayed(own),
         true => {
             let have_all_answered = peers.iter().all(|peer| peer.has_answered);
-            let mut facts = Facts::default();
-            let own = facts.read_damaged(own);
-            for peer in peers {
-                match peer.has_gaps {
-                    true => drop(facts.read_damaged(peer)),
-                    false => facts.add_state(&replayed(peer)),
+            let (mut facts, mut is_covered) = (Facts::default(), false);
+            let mentioned = facts.read_damaged(own);
+            for peer in peers.into_iter().filter(|peer| peer.has_answered) {
+                if !peer.has_gaps {
+                    let store = replayed(peer);
+                    is_covered |= store.data().token().covers(&mentioned);
+                    facts.add_state(&store);
+                } else if have_all_answered {
+                    facts.read_damaged(peer);
                 }
             }
-            facts.into_store(config, &own, have_all_answered)
+            if !have_all_answered && !is_covered {
+                return Repair::NeedsAll;
+            }
+            facts.into_store(config)
         }
     };
     let mut records = Vec::new();
     while let Some(next) = compact::next_records(&store, config.part_bytes, records.last()).pop() {
         records.push(next);
     }
-    records
+    Repair::Complete(records)
 }
 
 fn replayed(log: Remains<'_, Record>) -> Store {
@@ -76,8 +78,6 @@ struct Facts {
     replaced: BTreeMap<Bytes, (Token, Vec<Dot>)>,
     /// The writes of which a record shows exactly what they replaced.
     settled: Dots,
-    /// Vectors that replicas really had. Each covers all writes that happened before a write in it.
-    closed: Vec<Token>,
     /// The pairs of versions that a record shows to be concurrent.
     siblings: BTreeSet<(Dot, Dot)>,
     /// Whether a version may have been replaced by a write that no intact record mentions.
@@ -96,22 +96,11 @@ struct Reader {
     staged: BTreeMap<NodeId, BTreeMap<Dot, Item>>,
     /// The senders of which no staged version is lost. A log may begin in the middle of a transfer.
     fully_staged: BTreeSet<NodeId>,
-    actor: Option<Actor>,
-    /// The replica's own writes that all members had.
-    replicated: Token,
     /// Whether a record of a compaction was read.
     is_compacted: bool,
-    /// The writes before any gap or compaction, with their vectors. These vectors are exact only if no compaction follows,
-    /// because the records before a compaction may be the rest of a longer log.
-    first_writes: Vec<(Dot, Token)>,
-}
-
-impl Reader {
-    fn note_replicated(&mut self, count: u64) {
-        if let Some(process) = self.actor {
-            self.replicated.insert(Dot { process, count });
-        }
-    }
+    /// The writes before any gap or compaction. Their vectors are exact only if no compaction follows, because the records
+    /// before a compaction may be the rest of a longer log.
+    first_writes: Vec<Dot>,
 }
 
 impl Facts {
@@ -127,11 +116,11 @@ impl Facts {
         self.add_range(&nothing, &data.vector, (None, None), true, is_live);
         self.data.vector.merge(&data.vector);
         self.data.purged.merge(&data.purged);
-        self.closed.push(data.vector.clone());
         self.clock = self.clock.max(store.clock);
     }
 
-    fn read_damaged(&mut self, remains: Remains<'_, Record>) -> Reader {
+    /// Returns the writes that the log mentions.
+    fn read_damaged(&mut self, remains: Remains<'_, Record>) -> Token {
         let mut log = Reader::default();
         let mut pieces = remains.pieces.peekable();
         // Any other first record is a header, or a leftover from before a compaction.
@@ -147,40 +136,33 @@ impl Facts {
                 _ => {
                     log.staged.clear();
                     log.fully_staged.clear();
-                    (log.actor, log.is_inexact) = (None, true);
+                    log.is_inexact = true;
                 }
             }
         }
         if !log.is_compacted {
-            for (dot, vector) in std::mem::take(&mut log.first_writes) {
-                self.settle(dot, vector);
+            for dot in log.first_writes {
+                self.settled.insert(dot, dot.count);
             }
         }
         self.data.vector.merge(&log.vector);
-        log
-    }
-
-    /// Notes that a replica had exactly `vector` after its write `dot`.
-    fn settle(&mut self, dot: Dot, vector: Token) {
-        self.settled.insert(dot, dot.count);
-        self.closed.push(vector);
+        log.vector
     }
 
     fn add_record(&mut self, log: &mut Reader, record: Record) {
         log.is_compacted |= matches!(record, Record::Header { .. } | Record::Versions { .. });
         match record {
-            Record::Actor(actor) => log.actor = Some(actor),
+            Record::Actor(_) | Record::Replicated(_) => {}
             Record::Write {
                 key,
                 version,
                 siblings,
             } => {
-                log.actor = Some(version.dot.process);
                 log.vector.insert(version.dot);
                 match (log.is_inexact, log.is_compacted) {
                     (true, _) => {}
-                    (false, true) => self.settle(version.dot, log.vector.clone()),
-                    (false, false) => log.first_writes.push((version.dot, log.vector.clone())),
+                    (false, true) => self.settled.insert(version.dot, version.dot.count),
+                    (false, false) => log.first_writes.push(version.dot),
                 }
                 self.add_item(&Item::new(key, version, siblings), &log.vector);
             }
@@ -209,18 +191,14 @@ impl Facts {
                     self.data.purged.insert(dot);
                 }
             }
-            Record::Replicated(count) => log.note_replicated(count),
             Record::Header {
-                actor,
                 vector,
                 purged,
                 clock,
-                replicated,
+                ..
             } => {
-                (log.actor, log.is_inexact) = (actor, false);
-                log.note_replicated(replicated);
+                log.is_inexact = false;
                 log.vector.merge(&vector);
-                self.closed.push(vector);
                 self.data.purged.merge(&purged);
                 self.clock = self.clock.max(clock);
             }
@@ -275,7 +253,6 @@ impl Facts {
             });
         }
         self.data.purged.merge(&delta.purged);
-        self.closed.push(delta.vector.clone());
     }
 
     /// Adds a version whose source had no other versions of the key in `vector` than its siblings.
@@ -336,39 +313,28 @@ impl Facts {
         }
     }
 
-    /// Returns the versions that an unsettled write may have replaced after a lost merge. An absent member may know the
-    /// answer, and would then differ from this replica for ever, because their vectors would be equal.
-    fn doubtful(&self, claimed: &Token) -> BTreeSet<Dot> {
-        let mut doubtful = BTreeSet::new();
+    /// Returns the values that a later delete may have removed, although no record says so. Either the delete is unsettled, or
+    /// the value is not `claimed`, and the delete may have seen a copy of it.
+    fn presumably_deleted(&self, claimed: &Token) -> BTreeSet<Dot> {
+        let mut deleted = BTreeSet::new();
         for (_, entry) in self.data.entries() {
             let versions = || entry.versions().iter();
-            let is_unsettled = |dot| claimed.contains(dot) && !self.settled.contains(dot);
-            for write in versions().filter(|write| is_unsettled(write.dot)) {
-                let older =
-                    versions().filter(|other| other.dot != write.dot && other.time <= write.time);
-                let older = older.map(|other| other.dot);
-                doubtful.extend(older.filter(|dot| !self.siblings.contains(&(write.dot, *dot))));
+            for delete in versions().filter(|one| one.content.is_tombstone()) {
+                let is_deleted = |value: &&Version| {
+                    !value.content.is_tombstone()
+                        && value.time <= delete.time
+                        && !self.siblings.contains(&(delete.dot, value.dot))
+                        && !(self.settled.contains(delete.dot) && claimed.contains(value.dot))
+                };
+                deleted.extend(versions().filter(is_deleted).map(|value| value.dot));
             }
         }
-        doubtful
+        deleted
     }
 
-    /// Returns the known writes whose predecessors are known too. A predecessor that arrived later, from an absent member,
-    /// would otherwise stay beside the write that replaced it.
-    fn closed_part(&self, known: &Token) -> Token {
-        let mut vector = Token::default();
-        for closed in self.closed.iter().filter(|closed| known.covers(closed)) {
-            vector.merge(closed);
-        }
-        vector
-    }
-
-    fn into_store(self, config: &Config, own: &Reader, have_all_answered: bool) -> Store {
-        let (mut vector, mut doubtful) = (self.known.vector(), BTreeSet::new());
-        if !have_all_answered {
-            vector = self.closed_part(&vector);
-            doubtful = self.doubtful(&vector);
-        }
+    fn into_store(self, config: &Config) -> Store {
+        let vector = self.known.vector();
+        let deleted = self.presumably_deleted(&vector);
         let mut data = self.data;
         let mentioned = std::mem::replace(&mut data.vector, vector);
         let actor = Actor::new(config.id, config.disk_id.wrapping_add(1)).first_unused(&mentioned);
@@ -377,11 +343,15 @@ impl Facts {
             count: 1,
         };
         data.purged = data.purged.intersection(&data.vector);
-        let dots = data.keys.iter();
-        let unclaimed =
-            dots.filter(|(dot, _)| !data.vector.contains(**dot) || doubtful.contains(dot));
+        for dot in &deleted {
+            data.remove(*dot);
+        }
+        let unclaimed = data
+            .keys
+            .iter()
+            .filter(|(dot, _)| !data.vector.contains(**dot));
         let unclaimed = Vec::from_iter(unclaimed.map(|(dot, key)| (*dot, key.clone())));
-        if data.vector != mentioned || self.has_unknown_writes {
+        if data.vector != mentioned || self.has_unknown_writes || !deleted.is_empty() {
             // A lost write may have replaced a version that peers still have. This dot acts as a purged tombstone,
             // so that they receive the whole state, and remove that version too.
             data.vector.insert(next);
@@ -391,19 +361,12 @@ impl Facts {
         for (dot, key) in unclaimed {
             let entry = data.get(&key);
             data.remove(dot);
-            // An absent member can supply the writes of others, and those that had reached all members.
-            let is_only_here = dot.process.node == config.id && !own.replicated.contains(dot);
-            let is_needed = have_all_answered || is_only_here || data.vector.contains(dot);
-            let Some(version) = entry.version(dot).filter(|_| is_needed) else {
+            let Some(version) = entry.version(dot) else {
                 continue;
             };
-            // Another member may have written the version again already. A claimed version still needs a copy by this
-            // repair, because only a new dot removes it from the peers too.
-            let is_claimed = data.vector.contains(dot);
+            // Another member may have written the version again already.
             let is_copy = |other: &Version| {
-                other.dot != dot
-                    && (other.time, &other.content) == (version.time, &version.content)
-                    && (!is_claimed || other.dot.process == actor)
+                other.dot != dot && (other.time, &other.content) == (version.time, &version.content)
             };
             if !entry.versions().iter().any(is_copy) {
                 data.insert(

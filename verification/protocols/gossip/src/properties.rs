@@ -271,7 +271,7 @@ fn restored_is_complete(state: &Of, model: &GossipModel) -> Result<(), String> {
         None => Ok(()),
         Some(replica) if !model.limits.is_repaired => ensure_complete(replica.store().data()),
         Some(_) if state.clients().loss.is_none() => Ok(()),
-        // The model cannot tell a restore from a repair, which needs no peer. So it makes a restore of its own.
+        // The model cannot tell a restore from a repair, which needs only one peer. So it makes a restore of its own.
         Some(_) => {
             let store = restored(state, model, *id);
             ensure_complete(store.data())?;

@@ -15,7 +15,7 @@ fn assert_passes(seed: u64) {
 
 #[test]
 fn runs_with_repairs_keep_all_properties() {
-    [57, 87, 97, 293, 2001, 5848, 12978]
+    [57, 87, 97, 293, 2001, 5848, 11793, 12978]
         .into_iter()
         .for_each(assert_passes);
 }
@@ -23,10 +23,4 @@ fn runs_with_repairs_keep_all_properties() {
 #[test]
 fn restores_are_complete_in_runs_that_allow_repairs() {
     [8, 45].into_iter().for_each(assert_passes);
-}
-
-/// One repair copies a value, and a second one finds both the copy and its original.
-#[test]
-fn a_repair_drops_no_copy_without_a_new_dot() {
-    assert_passes(11793);
 }

@@ -5,7 +5,7 @@ use crate::{
     Actor, Command, Config, Dot, Gossip, Output, Policy, Record, Version, Write, invariants,
 };
 use bytes::Bytes;
-use quorate_machine::{NodeId, Piece};
+use quorate_machine::{NodeId, Piece, Repair};
 use quorate_scripts::damage::{Logs, Run};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,6 +85,24 @@ fn intact(run: &Group) -> Logs<Gossip> {
         .collect()
 }
 
+/// Repairs the first member, whose steps `damaged` are lost, from the intact logs of all others.
+fn repair_with_all(run: &mut Group, damaged: &[usize]) {
+    let mut logs = intact(run);
+    logs.insert(N1, run.stopped_log(N1, damaged));
+    assert_eq!(run.repair(logs, false), BTreeMap::new());
+}
+
+/// Deletes only the versions that the replica has.
+fn delete_seen(run: &mut Group, id: NodeId, key: &str) {
+    let write = Write::new(bytes(key), Policy::KeepSiblings.delete(), 100);
+    run.command(id, Command::Write { id: 0, write });
+}
+
+fn step_with(run: &Group, id: NodeId, key: &str) -> usize {
+    let holds = |step: &[Record]| format!("{step:?}").contains(&format!("b{key:?}"));
+    run.steps(id).position(holds).unwrap()
+}
+
 /// Checks that the next write of each replica gets a dot that no earlier token has.
 fn assert_dots_are_new(mut run: Group) {
     for id in run.ids() {
@@ -125,7 +143,6 @@ fn repair_loses_nothing_while_each_write_has_an_intact_copy() {
     }
 }
 
-/// With an absent member, about one seed in several thousand meets the last limit that `repair.rs` describes.
 #[test]
 fn replicas_converge_after_random_damage() {
     for seed in 0..400 {
@@ -143,8 +160,12 @@ fn replicas_converge_after_random_damage() {
                 _ => {}
             }
         }
-        let (expected, mut logs) = (converged(run.clone()), run.draw_damage());
+        let (expected, all) = (converged(run.clone()), run.draw_damage());
+        let mut logs = all.clone();
         logs.retain(|_, _| run.draw(8) > 0);
+        if (logs.keys()).any(|id| run.repaired(*id, &logs) == Repair::NeedsAll) {
+            logs = all;
+        }
         let is_whole = logs.len() == 3 && dots(&logs) == dots(&intact(&run));
         assert_eq!(run.repair(logs.clone(), seed % 2 == 0), BTreeMap::new());
         assert_dots_are_new(run.clone());
@@ -154,7 +175,7 @@ fn replicas_converge_after_random_damage() {
 }
 
 #[test]
-fn a_replica_without_peers_loses_only_the_damaged_write() {
+fn a_replica_with_the_only_copies_loses_only_the_damaged_write() {
     for (size, is_compacted) in [(1, false), (1, true), (3, false), (3, true)] {
         let mut run = group(size, 0, 1);
         run.isolated.insert(N1);
@@ -165,9 +186,10 @@ fn a_replica_without_peers_loses_only_the_damaged_write() {
         if is_compacted {
             run.compact(N1, 0);
         }
-        let holds_b = |step: &[Record]| format!("{step:?}").contains("b\"b\"");
-        let damaged = [run.steps(N1).position(holds_b).unwrap()];
-        run.repair([(N1, run.stopped_log(N1, &damaged))].into(), false);
+        let damaged = [step_with(&run, N1, "b")];
+        repair_with_all(&mut run, &damaged);
+        let vector = run.machine(N1).store().data().token();
+        assert!(vector.count(Actor::new(N1, 0)) < 3, "{vector:?}");
         assert_eq!(Vec::from_iter(converged(run).into_keys()), ["a", "c"]);
     }
 }
@@ -180,31 +202,71 @@ fn leftovers_of_a_compaction_do_not_pass_for_the_beginning_of_the_log() {
     write(&mut run, N2, "b");
     run.settle(1);
     run.isolated.insert(N1);
-    write(&mut run, N1, "a");
+    delete_seen(&mut run, N1, "a");
     run.compact(N1, 1);
-    let last = run.steps(N1).len() - 1;
-    run.repair([(N1, run.stopped_log(N1, &[last]))].into(), false);
-    let vector = run.machine(N1).store().data().token();
-    let (first, cause) = (Actor::new(N1, 0), Actor::new(N2, 0));
-    assert!(
-        vector.count(first) == 0 || vector.count(cause) == 2,
-        "{vector:?}"
-    );
+    for step in 1..run.steps(N1).len() {
+        let mut run = run.clone();
+        let damaged = Vec::from_iter(step..run.steps(N1).len());
+        repair_with_all(&mut run, &damaged);
+        assert_eq!(Vec::from_iter(converged(run).into_keys()), ["b"], "{step}");
+    }
 }
 
-/// This is a limit: the copy does not name its original, which is the only version that the delete has seen.
 #[test]
-fn a_copy_survives_a_delete_on_an_absent_member_unless_timestamps_decide() {
-    for (policy, survives) in [(LWW, false), (Policy::KeepSiblings, true)] {
-        let mut run = group(2, 0, 1);
-        write(&mut run, N1, "lost");
-        write(&mut run, N1, "deleted");
-        run.settle(1);
-        run.isolated.insert(N1);
-        let write = Write::new(bytes("deleted"), policy.delete(), 100);
-        run.command(N2, Command::Write { id: 0, write });
-        let damaged = Vec::from_iter((0..run.steps(N1).len()).filter(|step| *step != 1));
-        run.repair([(N1, run.stopped_log(N1, &damaged))].into(), false);
-        assert_eq!(converged(run).contains_key(&bytes("deleted")), survives);
+fn a_repair_waits_for_a_member_that_may_have_deleted_a_key() {
+    let mut run = group(3, 0, 1);
+    run.isolated.insert(N3);
+    write(&mut run, N1, "damaged");
+    write(&mut run, N1, "deleted");
+    run.settle(1);
+    run.isolated.insert(N1);
+    delete_seen(&mut run, N2, "deleted");
+    let mut logs = intact(&run);
+    logs.insert(N1, run.stopped_log(N1, &[step_with(&run, N1, "damaged")]));
+    for (absent, waits) in [
+        (&[N2, N3][..], true),
+        (&[N2], true),
+        (&[N3], false),
+        (&[], false),
+    ] {
+        let (mut run, mut logs) = (run.clone(), logs.clone());
+        logs.retain(|id, _| !absent.contains(id));
+        let expected = waits.then_some((N1, Repair::NeedsAll));
+        assert_eq!(run.repair(logs, false), BTreeMap::from_iter(expected));
+        if !waits {
+            assert_eq!(Vec::from_iter(converged(run).into_keys()), ["damaged"]);
+        }
     }
+}
+
+#[test]
+fn a_delete_holds_although_the_merge_of_its_value_is_lost() {
+    let mut run = group(2, 0, 1);
+    write(&mut run, N2, "deleted");
+    run.settle(1);
+    run.isolated.insert(N1);
+    delete_seen(&mut run, N1, "deleted");
+    let damaged = [step_with(&run, N1, "deleted")];
+    repair_with_all(&mut run, &damaged);
+    assert_eq!(converged(run), BTreeMap::new());
+}
+
+#[test]
+fn a_repair_copies_no_value_whose_earlier_copy_was_deleted() {
+    let mut run = group(2, 0, 1);
+    for key in ["lost", "deleted"] {
+        write(&mut run, N1, key);
+        run.settle(1);
+    }
+    let damaged = |id| (id, run.stopped_log(id, &[step_with(&run, id, "lost")]));
+    let mut logs = Logs::<Gossip>::from([N1, N2].map(damaged));
+    let Repair::Complete(records) = run.repaired(N1, &logs) else {
+        panic!("all members have answered")
+    };
+    run.isolated.insert(N2);
+    run.restart(N1, records);
+    delete_seen(&mut run, N1, "deleted");
+    logs.insert(N1, run.stopped_log(N1, &[]));
+    assert_eq!(run.repair(logs, false), BTreeMap::new());
+    assert_eq!(converged(run), BTreeMap::new());
 }

@@ -2,9 +2,10 @@
 //!
 //! A repair continues as a new actor, whose first dots have two purposes:
 //!
-//! - **A copy** is a version that is written again. It must equal an earlier write of its key, and the repair must not have
-//!   a write that replaces that original. From then on the copy is a write of its own, because it does not name its original.
-//! - **A removal** drops the values that the repair knows to be replaced, although it lacks the writes that replace them.
+//! - **A copy** is a version that is written again. It must equal an earlier write of its key that no other disk has, and the
+//!   repair must not have a write that replaces that original. From then on the copy is a write of its own.
+//! - **A removal** drops the values that the repair knows to be replaced, although it lacks the writes that replace them. It
+//!   may also drop a value that is older than a delete which no other disk has. It must drop one that such a delete has seen.
 //!
 //! Both enter the history as ordinary writes. So the properties need no exceptions, and a repair affects only these dots, on
 //! the replicas whose vectors cover it. The limits in `repair.rs` of `quorate-gossip` describe the same rules.
@@ -110,23 +111,30 @@ impl Repair<'_> {
         copies
     }
 
-    /// A repair must not copy a write of another node that the replica can still pull.
+    /// A repair must not copy a write that another disk has, because the copy would survive a delete there.
     fn needs_copy(&self, original: &Written) -> bool {
-        let dot = original.version.dot;
-        dot.process.node == self.loss.node
-            || self.vector.contains(dot)
-            || !self.loss.elsewhere.contains(dot)
+        !self.loss.elsewhere.contains(original.version.dot)
+    }
+
+    /// Whether `delete` is later than `value`, and the damage may have hidden that it had not seen the value.
+    fn may_hide(&self, delete: &Version, value: &Version) -> bool {
+        delete.content.is_tombstone()
+            && value.time <= delete.time
+            && !self.loss.elsewhere.contains(delete.dot)
     }
 
     /// Whether the repair cannot know that `original` is replaced. `entry` is its key after the repair.
     fn may_keep(&self, original: &Written, entry: &Entry) -> bool {
         let replaces = |written: &Written| original.replaced_by.contains(&written.version.dot);
-        // A lost merge can hide that a write had seen the value of another actor. The order of one actor is always known.
+        // A lost merge can hide that a put had seen the value of another actor. The order of one actor is always known.
         let is_hidden = |write: Dot| write.process != original.version.dot.process;
         let mut has_successor = false;
         for sibling in entry.versions() {
             let writes = Vec::from_iter(self.originals(&original.key, sibling));
-            let is_known = |write: &&Written| replaces(write) && !is_hidden(write.version.dot);
+            let is_delete =
+                sibling.content.is_tombstone() && !original.version.content.is_tombstone();
+            let is_known =
+                |write: &&Written| replaces(write) && (is_delete || !is_hidden(write.version.dot));
             if !writes.is_empty() && writes.iter().all(is_known) {
                 return false;
             }
@@ -151,8 +159,9 @@ impl Repair<'_> {
                 true => !self.may_keep(written, entry),
                 false => {
                     !written.replaced_by.is_empty()
-                        || versions.any(|copy| {
-                            self.is_new(copy.dot) && is_same_value(copy, &written.version)
+                        || versions.any(|other| {
+                            self.is_new(other.dot) && is_same_value(other, &written.version)
+                                || self.may_hide(other, &written.version)
                         })
                 }
             }
@@ -226,8 +235,8 @@ mod tests {
         history.add(&KEY, &tombstone(delete), both.clone(), |_| true);
         let loss = Loss {
             node: N1.node,
-            own: both.clone(),
-            elsewhere: both,
+            own: both,
+            elsewhere: Token::default(),
         };
         history.add_repair(&loss, data);
         history
@@ -244,6 +253,7 @@ mod tests {
             (own, disk(&[own], &[copy()])),
             (foreign, disk(&[dot(N1, 1), foreign], &[copy()])),
             (own, disk(&[own], &[copy(), tombstone(own)])),
+            (foreign, disk(&[foreign], &[copy(), tombstone(foreign)])),
             (own, disk(&[], &[copy(), tombstone(dot(REPAIRED, 2))])),
         ];
         for (delete, data) in cases {
@@ -263,6 +273,20 @@ mod tests {
         let later = [dot(N1, 1), again, copy];
         history.add(&KEY, &tombstone(again), token(&later), |_| true);
         assert!(has_stale(&history, &disk(&later, &[value(copy)])));
+    }
+
+    #[test]
+    fn a_copy_is_stale_if_another_disk_has_its_original() {
+        let (mut history, put) = (History::default(), dot(N1, 1));
+        history.add(&KEY, &value(put), token(&[put]), |_| true);
+        let loss = Loss {
+            node: N1.node,
+            own: token(&[put]),
+            elsewhere: token(&[put]),
+        };
+        let data = disk(&[], &[value(dot(REPAIRED, 1))]);
+        history.add_repair(&loss, &data);
+        assert!(has_stale(&history, &data));
     }
 
     #[test]
