@@ -81,10 +81,8 @@ pub trait Data: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// `INVALID_ARGUMENT` if [`Data::import`] would refuse it.
-    fn check_record(&self, _record: Bytes) -> Result<(), Status> {
-        Ok(())
-    }
+    /// `INVALID_ARGUMENT` if [`Data::import`] would refuse it. Data without records refuses all.
+    fn check_record(&self, record: Bytes) -> Result<(), Status>;
 
     /// Applies one record of an export, and returns when it is durable on a majority of the members. The caller has checked
     /// that a majority has room. If the data has a leader, also call [`Replica::check_room`].
@@ -170,6 +168,10 @@ impl Data for Spaces {
     fn backup(&self) -> Backup {
         Backup::BuiltIn
     }
+
+    fn check_record(&self, _: Bytes) -> Result<(), Status> {
+        Err(no_records())
+    }
 }
 
 /// The data of a protocol that runs in [`views`](quorate::protocol::views), with its checksums if the members keep copies of the
@@ -196,6 +198,10 @@ impl<L: MembersListener + Clone + Sync> Data for InViews<L> {
 
     fn backup(&self) -> Backup {
         self.1
+    }
+
+    fn check_record(&self, _: Bytes) -> Result<(), Status> {
+        Err(no_records())
     }
 }
 

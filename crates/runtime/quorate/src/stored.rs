@@ -44,7 +44,7 @@
 #[doc(hidden)]
 pub use crate::replica::stored::renumber_notes;
 pub use crate::replica::stored::{
-    Batch, CheckStoreError, Checksum, Damaged, Encoded, NoteChange, Ordered, Salvage, Salvaged,
-    Store, StoreError, StoreOptions, StoreStartError, StoreStatus, StoredObserver, StoredReplica,
-    check_store,
+    Batch, CheckStoreError, Checksum, Damaged, Encoded, Migration, NoteChange, Ordered, Salvage,
+    Salvaged, Store, StoreError, StoreOptions, StoreStartError, StoreStatus, StoredObserver,
+    StoredReplica, check_store,
 };

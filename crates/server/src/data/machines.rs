@@ -38,6 +38,10 @@ impl Data for KeyValueStore {
     fn backup(&self) -> Backup {
         Backup::BuiltIn
     }
+
+    fn check_record(&self, _: Bytes) -> Result<(), Status> {
+        Err(super::no_records())
+    }
 }
 
 /// A program's state machine. Its records are the encoded commands of [`StateMachine::to_commands`].

@@ -4,7 +4,7 @@ use super::collector;
 use super::services::case;
 use super::waits::{DELAY, answered, check};
 use quorate::GroupId;
-use quorate::stored::{Batch, Store, StoreError, StoreOptions, StoredReplica};
+use quorate::stored::{Batch, Checksum, Store, StoreError, StoreOptions, StoredReplica};
 use quorate::testing::Cluster;
 use quorate_tests::simulated;
 use std::collections::BTreeMap;
@@ -54,6 +54,10 @@ impl Store for SleepingStore {
 
     fn import(&mut self, _: &Path) -> Result<(), StoreError> {
         Err("a single member needs no image".into())
+    }
+
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        Ok(None)
     }
 }
 

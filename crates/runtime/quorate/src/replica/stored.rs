@@ -71,14 +71,14 @@ pub use observer::StoredObserver;
 pub use options::StoreOptions;
 pub use salvage::{Salvage, Salvaged};
 pub use start::StoreStartError;
-pub use store::{Batch, Checksum, Damaged, Encoded, NoteChange, Store, StoreError};
+pub use store::{Batch, Checksum, Damaged, Encoded, Migration, NoteChange, Store, StoreError};
 
 use super::AsLeader;
 use crate::node::{Finding, Severity};
 use crate::replica::{
     ChangeError, Comparison, LeadershipEvents, MembersChange, NotReady, Status, SubmitError, Term,
 };
-use crate::testing::Group;
+use crate::testing::{Group, StateHandle};
 use crate::{Index, Node, NodeId, Replica, RequestError};
 use copy::LocalCopy;
 use serve::ObserverQuestion;
@@ -339,5 +339,9 @@ impl<S: Store> Group for StoredReplica<S> {
 
     async fn ready(&self, max_wait: Duration) -> Result<(), NotReady> {
         StoredReplica::ready(self, max_wait).await
+    }
+
+    fn state_handle(&self) -> Option<StateHandle> {
+        None
     }
 }

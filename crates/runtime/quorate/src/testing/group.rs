@@ -23,15 +23,11 @@ pub trait Group {
         change: &MembersChange,
     ) -> impl Future<Output = Result<Vec<NodeId>, ChangeError>>;
 
-    /// See [`Replica::ready`]. The default is ready at once.
-    fn ready(&self, _max_wait: Duration) -> impl Future<Output = Result<(), NotReady>> {
-        std::future::ready(Ok(()))
-    }
+    /// See [`Replica::ready`].
+    fn ready(&self, max_wait: Duration) -> impl Future<Output = Result<(), NotReady>>;
 
-    /// Lets [`Cluster::ready`] compare the states of two programs. By default they are not compared.
-    fn state_handle(&self) -> Option<StateHandle> {
-        None
-    }
+    /// Lets [`Cluster::ready`] compare the states of two programs. With `None` they are not compared.
+    fn state_handle(&self) -> Option<StateHandle>;
 }
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> Group for Replica<S> {

@@ -3,7 +3,7 @@
 use super::{Contents, Shelf};
 use crate::anywhere::{Balance, Entry, credit};
 use crate::versions::VERSION;
-use quorate::stored::{Batch, Store, StoreError};
+use quorate::stored::{Batch, Checksum, Migration, Store, StoreError};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,8 +32,9 @@ impl Store for Versioned {
         1
     }
 
-    fn migration(version: u16) -> Option<Entry> {
-        Some(credit("anna", BONUS * u64::from(version)))
+    fn migration(version: u16) -> Option<Migration<Self>> {
+        let command = credit("anna", BONUS * u64::from(version));
+        Some(Migration::new(command, |_| Ok(())))
     }
 
     fn stores_all_answers() -> bool {
@@ -76,5 +77,9 @@ impl Store for Versioned {
 
     fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
         self.0.import(dir)
+    }
+
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        Ok(None)
     }
 }

@@ -1,7 +1,7 @@
 //! A store that keeps its timers in rows.
 
 use super::{Alarms, Command};
-use quorate::stored::{Batch, Store, StoreError};
+use quorate::stored::{Batch, Checksum, Store, StoreError};
 use quorate::{BytesMut, StateMachine, Timers, Wire, wire_by_serde};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -79,10 +79,6 @@ impl Store for AlarmStore {
     type Response = ();
     type Reader = Contents;
 
-    fn check_migration(_: u16, (): &()) -> Result<(), StoreError> {
-        Ok(())
-    }
-
     fn notes(&mut self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         Ok(self.contents.tables.notes.clone().into_iter().collect())
     }
@@ -124,5 +120,9 @@ impl Store for AlarmStore {
     fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
         self.contents = Contents::load(dir)?;
         self.sync()
+    }
+
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        Ok(None)
     }
 }

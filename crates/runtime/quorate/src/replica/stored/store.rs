@@ -117,19 +117,17 @@ pub trait Store: Send + Sized + 'static {
     /// If the database fails.
     fn import(&mut self, dir: &Path) -> Result<(), StoreError>;
 
-    /// Begins a checksum of the present state, so that the members can compare their stores. The default offers none.
+    /// Begins a checksum of the present state, so that the members can compare their stores.
     ///
     /// Commands wait for this call, so only begin a read transaction here, and move it into the returned function. That runs
     /// while later batches are applied, and must not see them. Equal states must have equal checksums on all members, so
-    /// leave out the notes and the layout of the files.
+    /// leave out the notes and the layout of the files. With `None`, nobody notices if the stores differ.
     ///
     /// # Errors
     ///
     /// If the database cannot be read. Such an error only skips one comparison, unless it is [`Damaged`] and another member
     /// has an intact store.
-    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
-        Ok(None)
-    }
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError>;
 
     /// The approximate length of an image. A member keeps that much free on the disk of its data directory, see
     /// [`Node::check_space`](crate::Node::check_space), and does not export an image that would fill it. With the default, it
@@ -163,18 +161,21 @@ pub trait Store: Send + Sized + 'static {
     ///
     /// Each member first tries the command in a batch that it then makes fail, so [`Store::apply`] must undo that batch, also in
     /// memory. If the command fails in this trial, the previous version stays in effect.
-    fn migration(_version: u16) -> Option<Self::Command> {
+    fn migration(_version: u16) -> Option<Migration<Self>> {
         None
     }
+}
 
-    /// Checks the response to the [migration](Store::migration) to `version`. The default accepts every response, so implement
-    /// this if a response can be a refusal.
-    ///
-    /// # Errors
-    ///
-    /// If the response shows that the migration has not succeeded.
-    fn check_migration(_version: u16, _response: &Self::Response) -> Result<(), StoreError> {
-        Ok(())
+/// The result of [`Store::migration`]: a command, and the check of its response.
+pub struct Migration<S: Store> {
+    command: S::Command,
+    check: fn(&S::Response) -> Result<(), StoreError>,
+}
+
+impl<S: Store> Migration<S> {
+    /// `check` must fail if the response to `command` is a refusal. The version then does not take effect.
+    pub fn new(command: S::Command, check: fn(&S::Response) -> Result<(), StoreError>) -> Self {
+        Migration { command, check }
     }
 }
 
@@ -207,8 +208,8 @@ impl<S: Store> Batch<'_, S> {
     ) -> Result<Vec<NoteChange>, StoreError> {
         (self.run)(&mut |index, command| {
             if let Some(version) = command.version() {
-                if let Some(migration) = S::migration(version) {
-                    S::check_migration(version, &apply(index, migration)?)?;
+                if let Some(Migration { command, check }) = S::migration(version) {
+                    check(&apply(index, command)?)?;
                 }
                 return Ok(Bytes::new());
             }

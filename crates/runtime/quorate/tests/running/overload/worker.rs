@@ -1,7 +1,7 @@
 //! A state with slow commands and leases, in memory or in a store, and its callers.
 
 use quorate::replica::{Observer, ObserverAccess};
-use quorate::stored::{Batch, Store, StoreError, StoreOptions, StoredReplica};
+use quorate::stored::{Batch, Checksum, Store, StoreError, StoreOptions, StoredReplica};
 use quorate::task::{Boxed, SpawnBoxed};
 use quorate::testing::Cluster;
 use quorate::{
@@ -135,6 +135,10 @@ impl Store for Tables {
     fn import(&mut self, dir: &Path) -> Result<(), StoreError> {
         *self = Tables::decode(std::fs::read(dir.join("tables"))?.into())?;
         Ok(())
+    }
+
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        Ok(None)
     }
 }
 

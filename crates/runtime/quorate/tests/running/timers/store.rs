@@ -1,7 +1,7 @@
 //! Timers in a store. Its "database" is one file, which is written only by a sync.
 
 use super::pause;
-use quorate::stored::{Batch, Store, StoreError, StoreOptions, StoredReplica};
+use quorate::stored::{Batch, Checksum, Store, StoreError, StoreOptions, StoredReplica};
 use quorate::testing::{Cluster, simulate};
 use quorate::{BytesMut, GroupId, Tick, Timers, Wire, wire_by_serde};
 use quorate_test_macros::uses_simulation;
@@ -109,6 +109,10 @@ impl Store for Alarms {
         let image = Alarms::open(dir.join("alarms"))?;
         (self.tables, self.timers) = (image.tables, image.timers);
         self.sync()
+    }
+
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        Ok(None)
     }
 }
 

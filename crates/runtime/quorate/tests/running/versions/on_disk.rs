@@ -1,7 +1,7 @@
 //! A store that keeps either version of the queue. It reaches its file only with a sync.
 
 use super::Release;
-use quorate::stored::{Batch, Checksum, Store, StoreError};
+use quorate::stored::{Batch, Checksum, Migration, Store, StoreError};
 use quorate::{Bytes, BytesMut, Wire, wire_by_serde};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -72,17 +72,13 @@ impl<Q: Release> Store for OnDisk<Q> {
         Q::required_version(command)
     }
 
-    fn migration(version: u16) -> Option<Q::Command> {
+    fn migration(version: u16) -> Option<Migration<Self>> {
         Q::note("migration");
-        Some(Q::push(format!("migration {version}")))
-    }
-
-    fn check_migration(_version: u16, response: &u64) -> Result<(), StoreError> {
-        Q::note("check_migration");
-        match *response {
+        let command = Q::push(format!("migration {version}"));
+        Some(Migration::new(command, |response| match *response {
             REFUSED => Err("the migration was refused".into()),
             _ => Ok(()),
-        }
+        }))
     }
 
     fn image_bytes(contents: &Contents) -> Option<u64> {

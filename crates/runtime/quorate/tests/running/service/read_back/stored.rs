@@ -2,7 +2,9 @@
 
 use super::{Command, GROUP, Job, assert_names};
 use quorate::RequestError;
-use quorate::stored::{Batch, Store, StoreError, StoreOptions, StoredReplica, check_store};
+use quorate::stored::{
+    Batch, Checksum, Store, StoreError, StoreOptions, StoredReplica, check_store,
+};
 use quorate::testing::Cluster;
 use quorate_test_macros::simulated;
 use std::collections::BTreeMap;
@@ -55,6 +57,10 @@ impl Store for Counter {
 
     fn import(&mut self, _: &Path) -> Result<(), StoreError> {
         Err("no member of these tests needs an image".into())
+    }
+
+    fn checksum(&mut self) -> Result<Option<Checksum>, StoreError> {
+        Ok(None)
     }
 }
 
