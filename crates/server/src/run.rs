@@ -101,6 +101,7 @@ impl Server {
             if let Some(access) = &self.access {
                 routes = crate::access::protect_standard_services(routes, access);
             }
+            let has_http_routes = self.services.iter().any(|it| it.has_http_routes);
             let mut stopped_services = JoinSet::new();
             for service in &mut self.services {
                 routes = routes.merge(std::mem::take(&mut service.routes).reset_fallback());
@@ -132,6 +133,7 @@ impl Server {
                 Routes::from(routes),
                 self.client_port,
                 self.client_tls,
+                has_http_routes,
                 self.accepts_http1,
                 async { clients_stopped.await.unwrap_or_default() },
             );

@@ -28,6 +28,8 @@ pub(crate) type Collect = Box<dyn Fn(Metrics) -> BoxFuture<Metrics> + Send + Syn
 pub struct Service {
     pub(crate) name: String,
     pub(crate) routes: Router,
+    /// Whether some routes are not gRPC methods.
+    pub(crate) has_http_routes: bool,
     pub(crate) policy: Policy,
     /// The full names of its gRPC services, such as `quorate.kv.v1.Kv`.
     pub(crate) grpc_names: Vec<&'static str>,
@@ -46,6 +48,7 @@ impl Service {
         Service {
             name: name.into(),
             routes: Router::new(),
+            has_http_routes: false,
             policy: Policy::default(),
             grpc_names: Vec::new(),
             descriptors: Vec::new(),
@@ -92,7 +95,8 @@ impl Service {
     /// Serves `routes` as the gRPC service `name`.
     pub(crate) fn grpc_routes(mut self, name: &'static str, routes: Router) -> Self {
         self.grpc_names.push(name);
-        self.http(routes.reset_fallback())
+        self.routes = self.routes.merge(routes.reset_fallback());
+        self
     }
 
     /// Offers the definitions of this service through gRPC reflection. `encoded` is a `FileDescriptorSet`, as
@@ -110,6 +114,7 @@ impl Service {
     /// If a route overlaps with another one, as in [`Router::merge`].
     pub fn http(mut self, routes: Router) -> Self {
         self.routes = self.routes.merge(routes);
+        self.has_http_routes = true;
         self
     }
 

@@ -223,6 +223,7 @@ fn the_client_port_of_the_library_reports_timeouts_of_plain_http_and_pings_rarel
             listener,
             None,
             true,
+            true,
             pending(),
         ));
         for (path, expected) in [("/now", 200), ("/never", 504), ("/unknown", 404)] {

@@ -15,7 +15,7 @@ use tonic::service::Routes;
 const STREAMS_MAX: u32 = 4096;
 
 /// Serves `services` to the clients that connect to `listener`, until `stop` is ready and the requests in flight have
-/// been answered.
+/// been answered. A plain HTTP request that exceeds its header `grpc-timeout` gets status 504.
 ///
 /// # Errors
 ///
@@ -39,11 +39,11 @@ pub async fn serve_clients_by(
     tls: Option<Tls>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
-    serve_clients_with(services, listener, tls, false, stop).await
+    serve_clients_with(services, listener, tls, true, false, stop).await
 }
 
-/// [`serve_clients_by`], also over HTTP/1.1 if `accepts_http1` is set. Only then does a plain HTTP request get status 504 after
-/// its [`http_timeout`]; otherwise it gets gRPC's form of the error, with status 200.
+/// [`serve_clients_by`], also over HTTP/1.1 if `accepts_http1` is set. Clear `has_http_routes` only if all routes are gRPC methods,
+/// because a plain HTTP request then gets status 200 after its [`http_timeout`].
 ///
 /// # Errors
 ///
@@ -52,11 +52,12 @@ pub async fn serve_clients_with(
     services: Routes,
     listener: TcpListener,
     tls: Option<Tls>,
+    has_http_routes: bool,
     accepts_http1: bool,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
     // The second router costs each call several allocations, which a port for gRPC clients is spared.
-    let services = if accepts_http1 {
+    let services = if has_http_routes || accepts_http1 {
         let outer = Routes::default().into_axum_router();
         Routes::from(outer.fallback_service(HttpTimeouts(services.prepare())))
     } else {
