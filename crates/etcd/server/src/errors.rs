@@ -62,6 +62,9 @@ pub(crate) fn unavailable(error: RequestError) -> Status {
         RequestError::TooLong { .. } => etcd_error(Code::InvalidArgument, "request is too large"),
         RequestError::Stopped => stopped(),
         RequestError::NotReady(NotReady::NoLeader { .. }) => no_leader(),
+        RequestError::NotReady(why @ NotReady::DirectoryLost(_)) => {
+            etcd_error(Code::DataLoss, &why.to_string())
+        }
         _ => timed_out(),
     }
 }

@@ -31,7 +31,7 @@ mod findings;
 pub use findings::Comparison;
 
 use crate::node::SideChannel;
-use crate::replica::{Idle, RoleName};
+use crate::replica::{Idle, NotReady, RoleName};
 use crate::{Bytes, GroupId, Malformed, NodeId, Replica, StateMachine, Wire};
 use findings::Findings;
 use parking_lot::Mutex;
@@ -220,6 +220,20 @@ impl Checksums {
     /// Whether a majority agrees on other contents than this member has. This takes no lock.
     pub fn is_in_minority(&self) -> bool {
         self.0.is_in_minority.load(Ordering::Relaxed)
+    }
+
+    /// Refuses to answer from a copy that differs from the majority's.
+    ///
+    /// # Errors
+    ///
+    /// If this member is in the minority.
+    #[doc(hidden)]
+    #[inline]
+    pub fn check_agrees(&self) -> Result<(), NotReady> {
+        match self.is_in_minority() {
+            true => Err(NotReady::Differs(self.0.me)),
+            false => Ok(()),
+        }
     }
 
     /// Waits until this member is in the minority. Only one task may wait.

@@ -368,7 +368,8 @@ impl<S: StateMachine> Replica<S> {
         self.0.checksums.comparison()
     }
 
-    /// Whether this member is in the [minority](Comparison::minority). Cheap enough to call before every query.
+    /// Whether this member is in the [minority](Comparison::minority). It then refuses requests with [`NotReady::Differs`], and
+    /// only [`Replica::state`] and [`Replica::subscribe`] still show its state. Cheap.
     pub fn is_in_minority(&self) -> bool {
         self.0.checksums.is_in_minority()
     }

@@ -320,6 +320,10 @@ impl Writer {
         let is_lost = !is_detached && !self.shared.files.detached(active).is_empty();
         if !(self.shared.has_lost_directory).swap(is_lost, Ordering::Relaxed) && is_lost {
             tracing::error!(dir = %dir.display(), "the directory of the log is gone, so its data will not survive a restart; save a backup before the process stops");
+            // Without its directory, the disk can no longer be measured.
+            if let Some(watcher) = self.shared.space.watcher.get() {
+                watcher.wake_by_ref();
+            }
         }
         // One look is not enough, because the whole directory may be in the middle of its deletion.
         if std::mem::replace(&mut self.was_detached, is_detached) && is_detached {

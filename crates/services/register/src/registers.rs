@@ -12,6 +12,7 @@
 mod compared;
 
 use bytes::Bytes;
+use quorate::checksums::Checksums;
 use quorate::node::GroupError;
 use quorate::protocol::driver::{Handle, TrySubmitError};
 use quorate::protocol::{Pending, Rejected, View, views};
@@ -20,8 +21,8 @@ use quorate::spans::{Fallible, child_span, end_as};
 use quorate::task;
 use quorate::{GroupId, Node, NodeId};
 use quorate_paxos::{Command, Config, ConfigError, Instance, Output, Record, Refusal};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tracing::Span;
 
@@ -146,6 +147,8 @@ struct Inner {
     traced: Arc<quorate::spans::Followed<crate::spans::Request>>,
     /// The number of the next request. The machine forgets requests in a crash, so any beginning will do.
     next: AtomicU64,
+    /// Set by [`Registers::compare`].
+    checksums: OnceLock<Checksums>,
 }
 
 /// State shared by the requests and the driver's task.
@@ -217,6 +220,7 @@ impl Registers {
             shared,
             traced,
             next: AtomicU64::new(1),
+            checksums: OnceLock::new(),
         })))
     }
 

@@ -18,8 +18,10 @@ impl RegisterService {
         RegisterService { registers }
     }
 
-    fn check_founded(&self) -> Result<(), Status> {
-        quorate_client::check_founded(self.registers.node().check_founded())
+    fn check_serves(&self) -> Result<(), Status> {
+        quorate_client::check_founded(self.registers.node().check_founded())?;
+        let agrees = self.registers.check_agrees();
+        agrees.map_err(|why| elsewhere(why.to_string(), ""))
     }
 
     /// The service with its limits, to be added to a server of one's own.
@@ -47,7 +49,7 @@ impl Service for RegisterService {
         &self,
         request: Request<proto::ProposeRequest>,
     ) -> Result<Response<proto::ProposeResponse>, Status> {
-        self.check_founded()?;
+        self.check_serves()?;
         let proto::ProposeRequest { key, value } = request.into_inner();
         if let Some(stall) = self.registers.node().disk_stall() {
             return Err(elsewhere(stall.message, ""));
@@ -66,7 +68,7 @@ impl Service for RegisterService {
         &self,
         request: Request<proto::ReadRequest>,
     ) -> Result<Response<proto::ReadResponse>, Status> {
-        self.check_founded()?;
+        self.check_serves()?;
         let proto::ReadRequest { key } = request.into_inner();
         let value = self.registers.read(key).await.map_err(refusal)?;
         Ok(Response::new(proto::ReadResponse { value }))
@@ -76,7 +78,7 @@ impl Service for RegisterService {
         &self,
         request: Request<proto::ListRequest>,
     ) -> Result<Response<proto::ListResponse>, Status> {
-        self.check_founded()?;
+        self.check_serves()?;
         let after = request.into_inner().after.map(|key| Key::new(&key));
         let after = after.transpose().map_err(|why| refusal(why.into()))?;
         let page = self.registers.list(after).await;

@@ -78,8 +78,9 @@ impl Server {
 
     /// Refuses a put at the quota, or unless the leader and a majority have disk space. This member stores their writes anyway.
     pub(crate) fn check_room(&self) -> Reply<()> {
-        let lacks_room =
-            self.is_at_quota() || (self.role.voter()).is_some_and(|it| it.check_space().is_err());
+        // The replica itself refuses commands if too many directories are gone, and no defragmentation would help.
+        let shortage = (self.role.voter()).and_then(|it| it.check_space().err());
+        let lacks_room = self.is_at_quota() || shortage.is_some_and(|it| !it.is_directory_lost());
         if self.config.keeps_alarms {
             (self.is_alarm_kept).store(lacks_room && self.is_full(), Ordering::Relaxed);
         }

@@ -329,6 +329,11 @@ fn a_member_whose_directory_was_emptied_is_not_healthy_and_says_why() {
                 "{said}"
             );
         }
+        for write in ["/v3/kv/put", "/v3/kv/deleterange"] {
+            let (_, mut answer) = client.send("POST", write, "", json!({"key": "a2V5"})).await;
+            let refusal = answer.line().await;
+            assert!(refusal.contains("is gone"), "{write}: {refusal}");
+        }
         client.assert_has("key", "value").await;
         kill(&mut member);
     });

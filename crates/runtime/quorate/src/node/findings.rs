@@ -139,6 +139,8 @@ impl Node {
         let short = |kind, why: String| Finding::new(kind, Severity::Degraded, why);
         let (space, memory) = (self.check_space().err(), self.check_memory().err());
         let mut findings = Vec::from_iter(self.disk_finding());
+        // A lost directory is reported as damage.
+        let space = space.filter(|full| !full.is_directory_lost());
         findings.extend(space.map(|full| short("disk_short", full.to_string())));
         let failed = |why: TaskFailure| {
             let message = format!("on member {}, {why}: restart the member", self.id().0);

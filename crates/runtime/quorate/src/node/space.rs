@@ -6,11 +6,14 @@
 //! A member that is down cannot acknowledge a deletion, so it does not count as having room. Neither does one that is
 //! behind, whose free space says nothing about the data that it has yet to store. But a write is refused only if some member is known
 //! to be short. Missing reports alone refuse nothing.
+//!
+//! A member whose data directory is gone has no room at all, because its next start will not find what it writes.
 
 use crate::node::MemoryFull;
 use crate::protocol::majority;
 use crate::{GroupId, Node, NodeId};
 use quorate_storage::{Claim, Options, Room, Shortage};
+use std::fmt;
 use std::path::Path;
 
 /// The log frees space by whole files, so a file is at most the disk's size divided by this.
@@ -30,14 +33,9 @@ pub(super) fn fit_to_disk(mut options: Options, dir: &Path) -> Options {
     options
 }
 
-/// A member's disk is nearly full. What it has promised is safe; a service should refuse writes until there is space.
+/// A member's disk is nearly full. What it has promised is safe; a service should refuse writes until there is space. The same
+/// error reports a [lost data directory](DiskFull::is_directory_lost).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the disk of member {} is nearly full ({} MiB free, {} MiB needed): delete data or free space on it, and writes are accepted again",
-    member.0,
-    free_bytes >> 20,
-    needed_bytes.div_ceil(1 << 20)
-)]
 pub struct DiskFull {
     /// The node.
     pub member: NodeId,
@@ -45,6 +43,39 @@ pub struct DiskFull {
     pub free_bytes: u64,
     /// Space that has to be free.
     pub needed_bytes: u64,
+}
+
+impl DiskFull {
+    /// No free space is enough in this case. A member of release 0.9 takes the report for an ordinary shortage.
+    pub(crate) fn lost_directory(member: NodeId) -> Self {
+        DiskFull {
+            member,
+            free_bytes: 0,
+            needed_bytes: u64::MAX,
+        }
+    }
+
+    /// Whether the member's data directory was deleted, moved or replaced while it was running. Deleting data does not help then.
+    pub fn is_directory_lost(&self) -> bool {
+        *self == Self::lost_directory(self.member)
+    }
+}
+
+impl fmt::Display for DiskFull {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let NodeId(member) = self.member;
+        if self.is_directory_lost() {
+            return write!(
+                f,
+                "the data directory of member {member} is gone, so its data will not survive a restart: save a backup before it stops"
+            );
+        }
+        let (free, needed) = (self.free_bytes >> 20, self.needed_bytes.div_ceil(1 << 20));
+        write!(
+            f,
+            "the disk of member {member} is nearly full ({free} MiB free, {needed} MiB needed): delete data or free space on it, and writes are accepted again"
+        )
+    }
 }
 
 /// Why a service should refuse client writes.
@@ -138,8 +169,11 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// If the disk is nearly full.
+    /// If the disk is nearly full, or the data directory is gone.
     pub fn check_space(&self) -> Result<(), DiskFull> {
+        if self.0.log.has_lost_directory() {
+            return Err(DiskFull::lost_directory(self.id()));
+        }
         let shortage = self.0.log.shortage();
         shortage.map_or(Ok(()), |shortage| Err(self.disk_full(shortage)))
     }
@@ -171,6 +205,12 @@ impl Node {
     /// While this is false, every write passes without a look at the members.
     pub(crate) fn is_any_member_short(&self) -> bool {
         self.has_short_peer() || self.check_room().is_err()
+    }
+
+    /// Whether the data directory of some member may be gone. This reads only two flags.
+    #[inline]
+    pub(crate) fn may_lack_directory(&self) -> bool {
+        self.has_short_peer() || self.0.log.has_lost_directory()
     }
 
     /// Checks that `leader` and a majority of `voters` have room.

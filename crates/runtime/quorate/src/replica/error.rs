@@ -145,8 +145,8 @@ fn names(leader: Option<NodeId>) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// No leader accepted the request, for example because members are unreachable. It had no effect and will have
-    /// none.
+    /// No leader accepted the request, for example because members are unreachable, or this member cannot serve. It had no
+    /// effect and will have none.
     #[error(transparent)]
     NotReady(#[from] NotReady),
     /// Only the leader takes the request until all members are upgraded. The request had no effect and will have none.
@@ -227,6 +227,7 @@ impl RequestError {
                     | NotReady::StoreFailed(_)
                     | NotReady::Unreadable(_)
                     | NotReady::TooOld(_)
+                    | NotReady::Differs(_)
                     | NotReady::Stopped
             ),
             Self::Upgrading { .. }

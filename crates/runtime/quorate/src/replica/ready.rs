@@ -66,6 +66,13 @@ pub enum NotReady {
     /// The replica has stopped, because this program lacks the [version](StateMachine::version) of its group.
     #[error("the replica has stopped: {0}")]
     TooOld(TooOld),
+    /// This member's state differs from the one that a majority has, so its answers would be wrong. Ask another member,
+    /// and [restore](crate::Node::restore) this one.
+    #[error("the copy of member {} differs from the majority; restore that member", .0.0)]
+    Differs(NodeId),
+    /// The data directory of the named member is gone, and too few other voters can keep a command. Reads still work.
+    #[error("{}", crate::node::DiskFull::lost_directory(*.0))]
+    DirectoryLost(NodeId),
 }
 
 /// How many members answer, how many are needed, and which do not answer.
@@ -101,6 +108,7 @@ where
     /// ready, a `max_wait` of zero checks whether it still is. Such later calls also require that no
     /// [finding](Replica::findings) makes the member unready.
     pub async fn ready(&self, max_wait: Duration) -> Result<(), NotReady> {
+        self.check_agrees()?;
         let ready = async {
             match self.becomes_ready().await {
                 Err(NotReady::Stopped) => Err(self.why_stopped().await),
@@ -186,6 +194,13 @@ impl<S: StateMachine> Replica<S> {
             silent: silent.map(|(id, _)| *id).collect(),
             members: 1 + peers.len(),
         }
+    }
+
+    /// Fails if this member's state is known to differ from the majority's. The log of a stored replica has no checksum of its
+    /// own, and must keep answering while the store is replaced.
+    #[inline]
+    pub(super) fn check_agrees(&self) -> Result<(), NotReady> {
+        S::checksum_version().map_or(Ok(()), |_| self.0.checksums.check_agrees())
     }
 
     /// The reason why the replica has stopped, if that is data which this program cannot use.

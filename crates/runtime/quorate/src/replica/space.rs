@@ -1,6 +1,7 @@
 //! The check that a group has room for a client's write.
 
 use crate::node::{DiskFull, NoRoom, Select};
+use crate::replica::NotReady;
 use crate::stored::{Store, StoredReplica};
 use crate::{Replica, StateMachine};
 
@@ -25,6 +26,21 @@ impl<S: StateMachine> Replica<S> {
     /// The shortage of a member that the write needs.
     pub fn check_space(&self) -> Result<(), DiskFull> {
         self.check_voters(NoRoom::of_disk)
+    }
+
+    /// Checks that the voters which have their data directories are a majority. Unlike a shortage, this concerns every command.
+    #[inline]
+    pub(super) fn check_directories(&self) -> Result<(), NotReady> {
+        if !self.node().may_lack_directory() {
+            return Ok(());
+        }
+        let lost: Select<NotReady> = |shortage| {
+            let lost = shortage.of_disk().filter(DiskFull::is_directory_lost)?;
+            Some(NotReady::DirectoryLost(lost.member))
+        };
+        let members = self.0.shared.members().borrow().members.clone();
+        self.node().check_voters(None, &members.voters, lost)?;
+        self.node().check_voters(None, &members.outgoing, lost)
     }
 
     fn check_voters<E>(&self, select: Select<E>) -> Result<(), E> {

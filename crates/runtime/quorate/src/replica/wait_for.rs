@@ -1,6 +1,8 @@
 //! Waiting for a condition on the local state, for every kind of replica.
 
-use super::{Observer, Replica, RequestError, StoredObserver, StoredReplica, SubmitError};
+use super::{
+    NotReady, Observer, Replica, RequestError, StoredObserver, StoredReplica, SubmitError,
+};
 use crate::stored::Store;
 use crate::{Index, StateMachine};
 use parking_lot::Mutex;
@@ -27,7 +29,7 @@ impl<S: StateMachine> Replica<S> {
     ///
     /// # Errors
     ///
-    /// If the replica has stopped, or `find` panics.
+    /// If the replica has stopped, its state [differs](NotReady::Differs), or `find` panics.
     pub async fn wait_for<T: Send + 'static>(
         &self,
         find: impl FnMut(&S) -> Option<T> + Send + 'static,
@@ -37,7 +39,13 @@ impl<S: StateMachine> Replica<S> {
         }
         let (sender, found) = oneshot::channel();
         let waiter = Mutex::new((find, Some(sender), None));
+        let checksums = self.0.checksums.clone();
         let has_found = move |state: &S, applied: Index| {
+            if S::checksum_version().is_some() && checksums.is_in_minority() {
+                // Without its sender, the caller cannot wait for ever if the finding ends meanwhile.
+                waiter.lock().1 = None;
+                return true;
+            }
             let (find, sender, examined) = &mut *waiter.lock();
             // The driver also asks after each heartbeat.
             if examined.replace(applied) == Some(applied) {
@@ -50,7 +58,7 @@ impl<S: StateMachine> Replica<S> {
         };
         let waited = self.0.engine.wait_until(Box::new(has_found)).await;
         waited.map_err(|_| RequestError::Stopped)?;
-        let found = found.await.map_err(|_| RequestError::Stopped)?;
+        let found = found.await.map_err(|_| NotReady::Differs(self.id()))?;
         found.map_err(|panic| RequestError::QueryPanicked {
             message: panic_text(&*panic),
         })

@@ -3,8 +3,8 @@
 use super::{GROUP, Sum, open, peers, tuning};
 use quorate::protocol::driver::DrivenMachine;
 use quorate::protocol::raft::Raft;
-use quorate::replica::{Comparison, Consensus, Reads};
-use quorate::{NodeId, Replica};
+use quorate::replica::{Comparison, Consensus, NotReady, Reads};
+use quorate::{NodeId, Replica, RequestError};
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
@@ -36,10 +36,37 @@ where
         .await
         .expect(M::NAME);
     let found = found();
+    for member in &members {
+        match member.is_in_minority() {
+            true => assert_refuses(member).await,
+            false => assert!(member.query_local(()).await.is_ok()),
+        }
+    }
     for member in members {
         member.node().clone().shutdown().await.unwrap();
     }
     found
+}
+
+async fn assert_refuses(member: &Replica<Sum>) {
+    let (why, leader) = (NotReady::Differs(member.id()), member.as_leader());
+    let session = member.new_session().await.unwrap();
+    let refusals = [
+        member.apply(1).await.err(),
+        member.apply_in(session, 1, 1).await.err(),
+        member.query(()).await.err(),
+        member.query_local(()).await.err(),
+        member.latest_state().await.err(),
+        member.wait_for(|_| Some(())).await.err(),
+        leader.write(session, 2, 1).await.err(),
+        leader.read(()).await.err(),
+        member.ready(Duration::ZERO).await.err().map(Into::into),
+    ];
+    for (call, refusal) in refusals.into_iter().enumerate() {
+        assert_eq!(refusal, Some(RequestError::NotReady(why.clone())), "{call}");
+    }
+    assert!(member.stall().is_some());
+    assert!(member.state().await.is_ok());
 }
 
 async fn differences_are_reported<M: Consensus<Sum> + DrivenMachine>() {

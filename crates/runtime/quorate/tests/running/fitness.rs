@@ -2,9 +2,9 @@
 
 use crate::{GROUP, NODES, Sum};
 use quorate::node::NoRoom;
-use quorate::replica::{Reads, RoleName};
+use quorate::replica::{NotReady, Reads, RoleName};
 use quorate::testing::Cluster;
-use quorate::{GroupId, Node, NodeId, Replica, Tuning};
+use quorate::{GroupId, Node, NodeId, Replica, RequestError, Tuning};
 use quorate_lockstep::Host;
 use quorate_multi_paxos::MultiPaxos;
 use quorate_test_macros::simulated;
@@ -159,6 +159,33 @@ async fn balancing_waits_ever_longer_for_a_voter_that_is_short_now_and_then() {
     // The group has returned once, and the second probation has outlasted each later pause.
     assert_eq!(cluster[preferred].status().term.0, term.0 + 3);
     until_leads(&cluster, preferred).await;
+}
+
+#[simulated(flavor = "current_thread")]
+async fn commands_need_a_majority_that_has_its_directories() {
+    let cluster = start(1).await;
+    let [first, second, third] = NODES;
+    let delete = |id| std::fs::remove_dir_all(&cluster.node(id).options().data).unwrap();
+    delete(first);
+    sleep(30 * SECOND).await;
+    assert_ne!(cluster.leader().await.unwrap(), first);
+    let lost = cluster.node(first).check_space().unwrap_err();
+    assert!(lost.is_directory_lost(), "{lost}");
+    assert_eq!(cluster[first].apply(1).await, Ok(1));
+
+    delete(third);
+    sleep(10 * SECOND).await;
+    for id in [first, second, third] {
+        let refusal = cluster[id].apply(1).await;
+        assert!(
+            matches!(
+                refusal,
+                Err(RequestError::NotReady(NotReady::DirectoryLost(_)))
+            ),
+            "{refusal:?}"
+        );
+        assert_eq!(cluster[id].query(()).await, Ok(1));
+    }
 }
 
 #[simulated(flavor = "current_thread")]

@@ -341,7 +341,13 @@ impl Levels for LevelsService {
         }
         let policy = space.policy();
         let operation = match request.value {
-            None => policy.delete(),
+            None => {
+                let space = self.kv.replica.node().check_space();
+                if space.is_err_and(|full| full.is_directory_lost()) {
+                    self.check_room()?;
+                }
+                policy.delete()
+            }
             Some(value) => {
                 self.check_room()?;
                 // A copy, so that the store does not keep the buffer of a whole message.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorate::checksums::{Checksums, Compared, Crc32, MembersOf, Sums};
+use quorate::replica::NotReady;
 use quorate::{GroupId, NodeId, Replica, StateMachine, Wire};
 use tokio::sync::Mutex;
 
@@ -66,7 +67,13 @@ impl Registers {
                     never = rounds.run(compared) => match never {},
                 }
             });
+        self.0.checksums.get_or_init(|| checksums.clone());
         checksums
+    }
+
+    /// Fails if this member's copy is known to differ from the majority's.
+    pub(crate) fn check_agrees(&self) -> Result<(), NotReady> {
+        (self.0.checksums.get()).map_or(Ok(()), Checksums::check_agrees)
     }
 }
 

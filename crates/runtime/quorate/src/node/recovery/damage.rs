@@ -194,11 +194,8 @@ impl Node {
             ));
         }
         if log.has_lost_directory() {
-            let message = format!(
-                "the data directory of member {} is gone, so its data will not survive a restart: save a backup before it stops",
-                self.id().0
-            );
-            findings.push(Finding::new("damage", Severity::Degraded, message));
+            let message = crate::node::DiskFull::lost_directory(self.id()).to_string();
+            findings.push(Finding::new("damage", Severity::Unready, message));
         }
         for GroupId(group) in self.lost_to_damage() {
             let member = self.id().0;

@@ -49,12 +49,17 @@ impl<S: StateMachine> Replica<S> {
         findings
     }
 
-    /// The finding `disk_stalled`, `second_cluster` or `lagging`, if this member has one. Its state then does not follow the group,
+    /// The finding `disk_stalled`, `second_cluster`, `copy_unusable` or `lagging`, if this member has one. Its state then does not follow the group,
     /// so a service ends the streams of changes and refuses new ones, and their clients continue at another member. Cheap.
     #[doc(hidden)]
     pub fn stall(&self) -> Option<Finding> {
         let (node, lag) = (self.node(), || self.lag_finding());
-        (node.disk_stall().or_else(|| node.second_cluster())).or_else(lag)
+        let differs = || {
+            let why = self.check_agrees().err()?.to_string();
+            Some(Finding::new("copy_unusable", Severity::Unready, why))
+        };
+        let stall = node.disk_stall().or_else(|| node.second_cluster());
+        stall.or_else(differs).or_else(lag)
     }
 
     fn lag_finding(&self) -> Option<Finding> {

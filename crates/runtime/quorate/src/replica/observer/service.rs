@@ -165,6 +165,9 @@ where
             Request::Write(write) if write.command.len() > command_bytes_max() => {
                 return Err(Malformed::new("the command is too long"));
             }
+            Request::Write(_) if let Err(why) = self.replica.check_directories() => {
+                Ok(Reply::Unavailable(why.to_string()))
+            }
             Request::Write(write) => {
                 let command = S::Command::decode(write.command.clone())?;
                 self.write(&write, command).await

@@ -63,7 +63,7 @@ where
     /// See [`RequestError`]: after [`RequestError::Unknown`] the command may or may not take effect, after any other it does
     /// not.
     pub async fn apply(&self, command: S::Command) -> Result<S::Response, RequestError> {
-        let bytes = self.measure(&command)?;
+        let bytes = self.admit(&command)?;
         self.require_version(S::required_version(&command), self)
             .await?;
         self.wait_for_own_backlog().await?;
@@ -109,7 +109,7 @@ where
         sequence: u64,
         command: S::Command,
     ) -> Result<Outcome<S::Response>, RequestError> {
-        let bytes = self.measure(&command)?;
+        let bytes = self.admit(&command)?;
         let mut taken = false;
         self.require_version(S::required_version(&command), self)
             .await?;
@@ -130,9 +130,11 @@ where
         }
     }
 
-    /// The length of `command`, if it can be replicated.
+    /// The length of `command`, if it can be replicated, kept and correctly answered. It is not sent yet, so a refusal is true.
     #[inline]
-    pub(super) fn measure(&self, command: &S::Command) -> Result<usize, RequestError> {
+    pub(super) fn admit(&self, command: &S::Command) -> Result<usize, RequestError> {
+        self.check_agrees()?;
+        self.check_directories()?;
         let (bytes, most) = (checked_length::<S>(command)?, self.command_bytes_max());
         match bytes > most {
             true => Err(RequestError::TooLong { bytes, most }),
@@ -285,7 +287,8 @@ where
     ///
     /// # Errors
     ///
-    /// If the replica has stopped, the query panics, or the member has the finding `second_cluster`.
+    /// If the replica has stopped, the query panics, the state [differs](NotReady::Differs), or the member has the finding
+    /// `second_cluster`.
     pub async fn query_local(&self, query: S::Query) -> Result<S::Response, RequestError> {
         self.node().check_no_rival()?;
         self.evaluate_here(query, ReadSpan::local(self.id())).await
@@ -317,6 +320,7 @@ where
         &self,
         answered: Result<(S::Response, Index), RequestError>,
     ) -> Result<S::Response, RequestError> {
+        self.check_agrees()?;
         let (response, _) = answered.map_err(|error| self.explain(error))?;
         Ok(response)
     }
@@ -329,6 +333,7 @@ where
     /// Those of [`AsLeader::read`](crate::replica::AsLeader::read). [`RequestError::NotLeader`] means that no leader has answered.
     #[doc(hidden)]
     pub async fn read_here(&self, query: S::Query) -> Result<(S::Response, Index), RequestError> {
+        self.check_agrees()?;
         if self.node().transport().rival().is_some() {
             return Err(NO_LEADER.into());
         }
@@ -386,6 +391,7 @@ where
     ///
     /// See [`RequestError`]. The call may always be repeated.
     pub async fn latest_state(&self) -> Result<(S, Index), RequestError> {
+        self.check_agrees()?;
         let span = ReadSpan::linearizable(self.id());
         let latest = async {
             let index = self.read_index().await?;

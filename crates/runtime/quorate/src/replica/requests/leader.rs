@@ -109,7 +109,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
         impl Future<Output = Result<Outcome<S::Response>, RequestError>> + use<S>,
         RequestError,
     > {
-        let bytes = self.0.measure(&command)?;
+        let bytes = self.0.admit(&command)?;
         self.0
             .0
             .versions
@@ -157,6 +157,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
     ///
     /// See [`RequestError`].
     pub async fn read_at(self, query: S::Query) -> Result<(S::Response, Index), RequestError> {
+        self.0.check_agrees()?;
         let id = self.0.0.shared.number();
         let span = ReadSpan::linearizable(self.0.id());
         let verdict = self.submit(Command::Read { id, query }, 0).await;

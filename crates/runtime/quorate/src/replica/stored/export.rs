@@ -63,8 +63,11 @@ impl<S: Store> StoredReplica<S> {
 
 fn claim(node: &Node, image_bytes: Option<u64>) -> Result<Claim, String> {
     let Some(bytes) = image_bytes else {
-        let checked = node.check_space().map_err(|full| full.to_string());
-        return checked.map(|()| Claim::default());
+        return match node.check_space() {
+            // The image may save the last copy.
+            Err(full) if !full.is_directory_lost() => Err(full.to_string()),
+            _ => Ok(Claim::default()),
+        };
     };
     node.claim_space(bytes).map_err(|full| {
         let (bytes, free) = (bytes.div_ceil(1 << 20), full.free_bytes >> 20);

@@ -114,6 +114,7 @@ impl<S: Store> StoredReplica<S> {
 
     fn encode(&self, command: &S::Command) -> Result<Encoded, RequestError> {
         self.check_store().map_err(refusal)?;
+        self.log().check_directories()?;
         let command = Encoded::new(command)?;
         let (bytes, most) = (command.size_bytes(), self.log().command_bytes_max());
         match bytes > most {
