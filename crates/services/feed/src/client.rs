@@ -9,13 +9,15 @@
 //! client retries at the same member, which detects duplicates; another member would publish the messages a second
 //! time. If the member does not recover in time, the result is [`ClientError::Unknown`].
 //!
-//! **A reader resumes at any member**, from the vector clock of the messages that it has seen.
+//! **A reader resumes at any member**, from the vector clock of the messages that it has seen. It reads those that are still
+//! retained again, and so also gets the new messages to which a restored member has given the same numbers.
 //!
 //! **A client stays with its cluster.** That clock means nothing in a rebuilt cluster, which refuses the client.
 
 use crate::feed::ahead;
 use crate::follow::{From, Message, Missed};
 use crate::proto::feed_client::FeedClient;
+use crate::reread::{Marks, Verdict};
 use crate::wire::{clock_of, proto_of};
 use crate::{MESSAGE_BYTES_MAX, proto};
 use bytes::Bytes;
@@ -289,6 +291,7 @@ impl Client {
             responses: None,
             from,
             ahead: VecDeque::new(),
+            marks: Marks::default(),
         };
         follow.connect().await?;
         Ok(follow)
@@ -363,13 +366,15 @@ pub enum FollowError {
     Client(#[from] ClientError),
 }
 
-/// A reader that returns each message once, in causal order.
+/// A reader that returns each message once, in causal order. If a member has lost messages that this reader has read, new ones
+/// follow with the same [numbers](Message::sequence).
 pub struct Follow {
     client: Client,
     responses: Option<Streaming<proto::FollowResponse>>,
     /// Where to go on: by a clock, as soon as a member has said where it began.
     from: From,
     ahead: VecDeque<Result<Message, Missed>>,
+    marks: Marks,
 }
 
 impl Follow {
@@ -412,7 +417,7 @@ impl Follow {
             let from = match &self.from {
                 From::Now => Asked::Now(proto::Now {}),
                 From::Kept => Asked::Kept(proto::Kept {}),
-                From::After(clock) => Asked::After(proto_of(clock)),
+                From::After(clock) => Asked::After(proto_of(&self.marks.rewind(clock))),
             };
             let request = proto::FollowRequest { from: Some(from) };
             let ClientOptions {
@@ -431,22 +436,27 @@ impl Follow {
 
     fn take(&mut self, response: proto::FollowResponse) -> Result<(), ClientError> {
         let proto::FollowResponse { from, told, missed } = response;
-        if let Some(from) = from {
+        // After a reconnect, the stream begins before the reader's clock.
+        if let (Some(from), From::Now | From::Kept) = (from, &self.from) {
             self.from = From::After(clock(from)?);
         }
         let From::After(seen) = &mut self.from else {
             return Err(unexpected("the stream has no start position"));
         };
         if let Some(missed) = missed {
-            seen.merge(&clock(missed.seen.unwrap_or_default())?);
-            let missed = missed.messages;
-            self.ahead.push_back(Err(Missed { missed }));
+            let gone = clock(missed.seen.unwrap_or_default())?;
+            report_missed(&mut self.ahead, ahead(&gone, seen));
+            seen.merge(&gone);
         }
         for told in told {
             let (sender, vector_time) =
                 (NodeId(told.sender), clock(told.clock.unwrap_or_default())?);
             for (at, said) in (0_u64..).zip(told.said) {
                 let sequence = told.first.saturating_add(at);
+                match self.marks.compare(sender, sequence, &said) {
+                    Verdict::Read => continue,
+                    Verdict::New { missed } => report_missed(&mut self.ahead, missed),
+                }
                 let mut clock = vector_time.clone();
                 clock.set(sender, sequence);
                 seen.set(sender, sequence);
@@ -462,6 +472,10 @@ impl Follow {
         }
         Ok(())
     }
+}
+
+fn report_missed(queue: &mut VecDeque<Result<Message, Missed>>, missed: u64) {
+    queue.extend((missed > 0).then_some(Err(Missed { missed })));
 }
 
 fn clock(clock: proto::Clock) -> Result<Clock, ClientError> {

@@ -9,6 +9,7 @@ use crate::members;
 use crate::outputs::{Ends, Outputs, Shared, Waiting};
 use crate::post::{Invalid, Origin, Post};
 use bytes::Bytes;
+use quorate::checksums::Checksums;
 use quorate::node::GroupError;
 use quorate::protocol::driver::{Handle, TrySubmitError};
 use quorate::protocol::{Rejected, View, views};
@@ -16,8 +17,8 @@ use quorate::spans::{Fallible, caller, child_span, end_as, wait_span};
 use quorate::task;
 use quorate::{GroupId, Node, NodeId};
 use quorate_broadcast::{Broadcast, Clock, Command, Config, ConfigError};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -229,6 +230,8 @@ struct Inner {
     /// Requests of this process get numbers of their own.
     client: u64,
     next: AtomicU64,
+    /// Set by [`Feed::compare`].
+    checksums: OnceLock<Checksums>,
 }
 
 impl Feed {
@@ -330,6 +333,7 @@ impl Feed {
             window: limits.window_messages as u64,
             client: rand::random(),
             next: AtomicU64::new(0),
+            checksums: OnceLock::new(),
         })))
     }
 
@@ -478,6 +482,15 @@ impl Feed {
     /// before it reads them, it gets their number as an error and continues after them. [`Feed::start_with_reader`] prevents that.
     pub fn follow(&self, from: From) -> News {
         News::new(self.0.shared.clone(), from)
+    }
+
+    /// Whether `seen` counts messages that this member has published and then lost.
+    pub(crate) async fn reader_ahead(&self, seen: Clock) -> Option<ReaderAhead> {
+        let me = self.0.node.id();
+        let found = self.0.handle.look(move |member| {
+            ReaderAhead::find(&seen, me, member.view(), member.machine()?.ledger())
+        });
+        found.await.ok()?
     }
 
     /// The number of messages that this member has published and delivered locally.

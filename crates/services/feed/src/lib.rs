@@ -61,6 +61,7 @@ mod members;
 mod outputs;
 mod post;
 mod replay;
+mod reread;
 mod salvage;
 mod service;
 mod wire;

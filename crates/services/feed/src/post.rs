@@ -37,6 +37,16 @@ pub struct Origin {
     pub number: u64,
 }
 
+impl Origin {
+    /// A number for readers, which is the same on every member and platform.
+    pub(crate) fn checksum(self) -> u32 {
+        let mut hasher = quorate::checksums::Crc32::new();
+        hasher.update(&self.client.to_le_bytes());
+        hasher.update(&self.number.to_le_bytes());
+        hasher.finalize()
+    }
+}
+
 /// The reason why a publish request is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {

@@ -6,6 +6,7 @@ use crate::post::Origin;
 use crate::proto::feed_server::{Feed as Service, FeedServer};
 use crate::wire::{clock_of, proto_of};
 use crate::{MESSAGE_BYTES_MAX, proto};
+use quorate::checksums::Checksums;
 use quorate::node::Finding;
 use quorate::{NodeId, task};
 use quorate_broadcast::Clock;
@@ -31,8 +32,10 @@ impl FeedService {
         FeedService { feed }
     }
 
-    fn check_founded(&self) -> Result<(), Status> {
-        quorate_client::check_founded(self.feed.node().check_founded())
+    fn check_serves(&self) -> Result<(), Status> {
+        quorate_client::check_founded(self.feed.node().check_founded())?;
+        let agrees = (self.feed.checksums()).map_or(Ok(()), Checksums::check_agrees);
+        agrees.map_err(|why| elsewhere(why.to_string(), ""))
     }
 
     /// The service with its limits, to be added to a server of one's own.
@@ -66,7 +69,7 @@ impl Service for FeedService {
         &self,
         request: Request<proto::PublishRequest>,
     ) -> Result<Response<proto::PublishResponse>, Status> {
-        self.check_founded()?;
+        self.check_serves()?;
         let cluster = self.feed.node().cluster_id();
         cluster_id::check(&request, cluster)?;
         let proto::PublishRequest {
@@ -102,7 +105,7 @@ impl Service for FeedService {
         request: Request<proto::FollowRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         use proto::follow_request::From as Asked;
-        self.check_founded()?;
+        self.check_serves()?;
         let cluster = self.feed.node().cluster_id();
         cluster_id::check(&request, cluster)?;
         let from = match request.into_inner().from {
@@ -119,9 +122,15 @@ impl Service for FeedService {
         if let Some(stall) = node.disk_stall() {
             return Err(elsewhere(stall.message, ""));
         }
+        if let From::After(seen) = &from
+            && let Some(ahead) = self.feed.reader_ahead(seen.clone()).await
+        {
+            return Err(Status::failed_precondition(ahead.to_string()));
+        }
         let (sender, responses) = mpsc::channel(RESPONSES_AHEAD);
         let (news, stall) = (self.feed.follow(from), node.until_disk_stalls());
-        task::spawn_for_request(tell(news, stall, sender));
+        let checksums = self.feed.checksums().cloned();
+        task::spawn_for_request(tell(news, stall, checksums, sender));
         Ok(cluster_id::response(
             ReceiverStream::new(responses),
             cluster,
@@ -163,10 +172,12 @@ impl Service for FeedService {
     }
 }
 
-/// Sends messages as fast as the connection takes them, until the reader has gone, the group has stopped or `stall` ends.
+/// Sends messages as fast as the connection takes them, until the reader has gone, the group has stopped, `stall` ends, or
+/// `checksums` show that this member's copy differs.
 async fn tell(
     mut news: News,
     stall: impl Future<Output = Finding>,
+    checksums: Option<Checksums>,
     responses: mpsc::Sender<Result<proto::FollowResponse, Status>>,
 ) {
     let mut stall = pin!(stall);
@@ -184,6 +195,10 @@ async fn tell(
                 return;
             }
         };
+        if let Some(Err(why)) = checksums.as_ref().map(Checksums::check_agrees) {
+            let _ = responses.send(Err(elsewhere(why.to_string(), ""))).await;
+            return;
+        }
         response = match next {
             Some(Ok(told)) => proto::FollowResponse {
                 told: told.iter().map(proto_of_told).collect(),
@@ -209,6 +224,7 @@ fn proto_of_told(told: &MessageBatch) -> proto::Told {
     let said = told.posts().iter().map(|post| proto::Said {
         author: post.author().to_owned(),
         body: post.body(),
+        request: post.origin().map_or(0, Origin::checksum),
     });
     proto::Told {
         sender: told.sender().0,

@@ -57,7 +57,13 @@ impl Feed {
                 never = rounds.run(compared) => match never {},
             }
         });
+        self.0.checksums.get_or_init(|| checksums.clone());
         checksums
+    }
+
+    /// The results of the comparisons, if they were started.
+    pub(crate) fn checksums(&self) -> Option<&Checksums> {
+        self.0.checksums.get()
     }
 }
 

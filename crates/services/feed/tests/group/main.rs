@@ -4,6 +4,7 @@
 
 mod deadline;
 mod reader;
+mod reused_numbers;
 mod saved_clock;
 
 use bytes::Bytes;
