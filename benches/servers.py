@@ -260,6 +260,12 @@ class Members(Store):
                 own += f'metrics = "{self.metrics[number - 1]}"\n'
             config.write_text(own + members)
             self.spawn(self.program, "node", "--config", config, env=self.env)
+        # Release 0.9 lacks the command, and its members found their cluster by themselves.
+        init = [str(self.program), "cluster", "init", "--endpoints", self.endpoints, "--timeout", str(TIMEOUT_SECONDS)]
+        founded = subprocess.run(init, capture_output=True, text=True, check=False)
+        if founded.returncode and "unrecognized subcommand" not in founded.stderr:
+            self.check_running()
+            raise Failure(f"the cluster is not founded: {founded.stderr}")
 
     def is_ready(self) -> bool:
         return all("is ready" in process.log.read_text() for process in self.processes)

@@ -1,11 +1,13 @@
 # A cluster of three members. See docs/operations/kubernetes.md.
+# Found it once, when the pods run. Never do that in a hook or a job: it would found an empty cluster if the volumes are missing.
+#   kubectl exec quorate-0 -- quorate cluster init --timeout 5m
 apiVersion: v1
 kind: Service
 metadata:
   name: quorate
 spec:
   clusterIP: None
-  # No pod is ready before the pods have found each other.
+  # No pod is ready before the pods have found each other, and `quorate cluster init` has run.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: quorate}
   ports:

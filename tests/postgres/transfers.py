@@ -194,6 +194,8 @@ class Bank:
         for member in self.members:
             member.configure(self.options.program, self.folder, self.members)
             member.start()
+        founded = self.quorate("cluster", "init", "--timeout", TIMEOUT_SECONDS - 1)
+        assert founded.returncode == 0, founded.stdout
 
     def quorate(self, *arguments):
         endpoints = ",".join(f"127.0.0.1:{member.port}" for member in self.members)

@@ -159,6 +159,7 @@ def metrics(quorate: Path) -> str:
         stack.enter_context(server(quorate, folder, "collector", COLLECTOR.format(*collector)))
         answer(f"http://{collector[2]}/readyz")
         answer(f"http://{collector[1]}/v1/traces", trace())
+        printed(quorate, "cluster", "init", "--endpoints", members[3], "--timeout", str(WAIT_SECONDS))
         answer(f"http://{members[0]}/readyz")
         printed(quorate, "kv", "--endpoints", members[3], "--timeout", str(WAIT_SECONDS), "space", "define", "a/", "--kind", "ap")
         of_member = answer(f"http://{members[0]}/metrics", containing=LATE_OF_MEMBER)

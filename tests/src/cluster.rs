@@ -6,7 +6,8 @@ use crate::namespaces::Namespaces;
 pub use crate::process::Ended;
 use crate::process::{Process, free_addresses, host_of, memory_mib};
 use crate::programs;
-use crate::wait::eventually;
+use crate::wait::{deadline, eventually};
+use quorate_admin::Survey;
 use quorate_kv::proto::StatusResponse;
 use quorate_kv::{Client, ClientOptions};
 use quorate_lockstep::Host;
@@ -15,11 +16,18 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Lines of a member's log that are printed when a test fails.
 const LINES_SHOWN: usize = 60;
+
+/// The line of every configuration that allows `quorate txn` to write. Release 0.9 refuses it.
+pub const UNREPLICATED_TRANSACTIONS: &str = "unreplicated_transactions = true\n";
+
+/// The time for one attempt to found the cluster, after which the processes are checked.
+const INIT_ATTEMPT: Duration = Duration::from_secs(2);
 
 /// Who leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +65,8 @@ impl Default for Setup {
 
 /// A cluster of three members. When it is dropped its processes end, and if the test fails their logs are
 /// printed.
+///
+/// The start of the last founder also [founds](Cluster::init) the cluster, once. That needs plain text and no access rules.
 pub struct Cluster {
     // Before the directory, so that they have ended when it is removed.
     members: Vec<Member>,
@@ -64,6 +74,8 @@ pub struct Cluster {
     network: Option<Namespaces>,
     /// Further environment variables, each for one member.
     variables: Vec<(u32, &'static str, String)>,
+    /// Whether the start of the last founder is still to found the cluster.
+    needs_init: bool,
     dir: TempDir,
 }
 
@@ -79,6 +91,16 @@ impl Cluster {
         let mut cluster = Self::create(setup);
         for id in cluster.ids() {
             cluster.start_member(id);
+        }
+        cluster
+    }
+
+    /// Three stopped members of a founded cluster, with empty logs. A test can then add TLS or access rules.
+    pub fn create_founded(setup: Setup) -> Self {
+        let mut cluster = Self::start(setup);
+        for id in cluster.ids() {
+            cluster.kill_process(id);
+            fs::remove_file(cluster.log_path(id)).expect("a log can be deleted");
         }
         cluster
     }
@@ -110,6 +132,7 @@ impl Cluster {
             setup,
             network,
             variables: Vec::new(),
+            needs_init: true,
             dir,
         };
         for id in cluster.ids() {
@@ -208,7 +231,7 @@ impl Cluster {
             consensus,
         } = self.setup;
         let mut text = format!(
-            "cluster = \"test\"\nid = {id}\ndata = {}\n",
+            "cluster = \"test\"\nid = {id}\ndata = {}\n{UNREPLICATED_TRANSACTIONS}",
             path(self.data(id))
         );
         if let Some(consensus) = consensus {
@@ -267,9 +290,67 @@ impl Cluster {
         command.args(options);
         let own = self.variables.iter().filter(|(member, ..)| *member == id);
         command.envs(own.map(|(_, name, value)| (name, value)));
+        // A directory from before the first start is a copy, or was restored.
+        self.needs_init &= self.log_path(id).exists() || !self.data(id).exists();
         let process = Process::start(&mut command, &self.log_path(id));
         let before = self.member_mut(id).process.replace(process);
         assert!(before.is_none(), "member {id} runs already");
+        if self.needs_init && self.listed(id).into_iter().all(|it| self.runs(it)) {
+            self.needs_init = false;
+            self.init(&[]);
+        }
+    }
+
+    /// The members in the configuration of member `id`; all of them if that is not in UTF-8.
+    fn listed(&self, id: u32) -> Vec<u32> {
+        let config = fs::read_to_string(self.config(id)).ok();
+        let mut ids = self.ids();
+        ids.retain(|id| (config.as_ref()).is_none_or(|it| it.contains(&format!("[members.{id}]"))));
+        ids
+    }
+
+    /// Leaves the call of [`Cluster::init`] to the test.
+    pub fn defer_init(&mut self) {
+        self.needs_init = false;
+    }
+
+    /// Does what `quorate cluster init --without` does, and blocks until all members that answer have founded the cluster.
+    ///
+    /// # Panics
+    ///
+    /// If a member has failed, or the cluster is not founded within the [`deadline`](crate::wait::deadline).
+    pub fn init(&self, without: &[u32]) {
+        let admin = quorate_admin::Cluster::new(self.endpoints(), None);
+        // The caller may be a task of another runtime.
+        let runtime = || {
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+        };
+        let attempt = || {
+            runtime()
+                .expect("a runtime can be started")
+                .block_on(async {
+                    admin.init(without, INIT_ATTEMPT).await?;
+                    let is_done = |survey: &Survey| {
+                        let mut statuses = survey.members.iter().flat_map(|it| &it.answer);
+                        statuses.all(|status| status.not_founded.is_empty())
+                    };
+                    let survey = Survey::take(&admin, INIT_ATTEMPT).await?;
+                    Ok::<_, quorate_kv::ClientError>(is_done(&survey))
+                })
+        };
+        let began = Instant::now();
+        loop {
+            let result = thread::scope(|scope| scope.spawn(attempt).join());
+            let result = result.expect("an attempt does not panic");
+            if result == Ok(true) {
+                return;
+            }
+            self.assert_can_elect(false);
+            assert!(began.elapsed() < deadline(), "not founded: {result:?}");
+            thread::sleep(Duration::from_millis(10));
+        }
     }
 
     /// The command `quorate` where member `id` runs.
@@ -538,7 +619,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if !std::thread::panicking() {
+        if !thread::panicking() {
             return;
         }
         for id in self.ids() {

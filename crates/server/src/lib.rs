@@ -3,7 +3,7 @@
 //! A [`Server`] is what `quorate node` runs: the key-value store with locks and sagas, the registers, transactions and the
 //! feed, behind one client port with TLS, gRPC health and reflection, and a port for `/metrics`, `/healthz` and
 //! `/readyz`. Your own state machines, [stores](Server::replicate_stored) and services run beside them, and share the member's disk, connections,
-//! membership and monitoring.
+//! membership and monitoring. Members with new data directories wait for `quorate cluster init`.
 //!
 //! ```no_run
 //! use quorate::{GroupId, Index, StateMachine};
@@ -43,6 +43,7 @@ mod detector;
 mod error;
 mod event;
 mod findings;
+mod founding;
 mod health;
 mod migration;
 mod monitoring;

@@ -91,6 +91,11 @@ impl Data for HallData {
         Ok(Export::new(records, hall == Hall::default()))
     }
 
+    fn check_record(&self, record: Bytes) -> Result<(), Status> {
+        let decoded = Record::decode(record).map(drop);
+        decoded.map_err(|why| Status::invalid_argument(why.to_string()))
+    }
+
     async fn import(&self, record: Bytes) -> Result<(), Status> {
         let venue = &mut *self.0.lock();
         match &mut venue.imports_left {
@@ -151,6 +156,7 @@ impl Member {
             feed: quorate_feed::Client::new(&endpoints, others).unwrap(),
         };
         let worked = async {
+            member.cluster.init(&[], DEADLINE).await.unwrap();
             kv.ready(DEADLINE).await.unwrap();
             work(&member).await;
         };

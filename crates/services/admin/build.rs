@@ -1,4 +1,4 @@
-//! Compiles the service. protox is a protobuf compiler in Rust, so no `protoc` is needed.
+//! Compiles the services. protox is a protobuf compiler in Rust, so no `protoc` is needed.
 
 use std::error::Error;
 use std::path::Path;
@@ -7,7 +7,7 @@ use protox::prost::Message;
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
-    let descriptors = protox::compile(["records.proto"], ["proto"])?;
+    let descriptors = protox::compile(["records.proto", "founding.proto"], ["proto"])?;
     let encoded = Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin");
     std::fs::write(encoded, descriptors.encode_to_vec())?;
     tonic_prost_build::configure()

@@ -1,8 +1,8 @@
 //! One member of a replicated SQLite, with an HTTP API. Any member takes any statement.
 //!
 //! Several statements are one transaction. For safe retries, call `POST /sessions` and then
-//! `PUT /sessions/SESSION/SEQUENCE`. Operate the example with `quorate cluster status --endpoints 127.0.0.1:8001`, and give it
-//! a member's configuration with `--config`.
+//! `PUT /sessions/SESSION/SEQUENCE`. Found the cluster with `quorate cluster init --endpoints 127.0.0.1:8001`, and operate it with the other
+//! commands of `quorate`. Give it a member's configuration with `--config`.
 //!
 //! A new member starts with `--join`, and one that has lost its directory with `--restore`. `PUT /members/ID` adds a member
 //! and `DELETE` removes it, at the leader of the key-value store; other members answer 503. Unlike `quorate member remove`,

@@ -110,6 +110,8 @@ async fn text(client: HttpClient, request: http::request::Builder) -> Option<Str
 async fn the_sum_survives_a_crash_a_lost_disk_and_a_replaced_member() {
     let members = Members::new();
     let [first, second, third] = [1, 2, 3].map(|id| members.start(id, None));
+    let cluster = Cluster::new(members.endpoints(), Some(members.tls.clone()));
+    assert_eq!(cluster.init(&[], DEADLINE).await, Ok(true));
     for (id, process) in (1..).zip([&first, &second, &third]) {
         members.wait_until_ready(id, process).await;
     }
@@ -121,7 +123,7 @@ async fn the_sum_survives_a_crash_a_lost_disk_and_a_replaced_member() {
         ..ClientOptions::default()
     };
     let tls = Some(members.tls.clone());
-    let store = Client::with_tls(members.endpoints(), options, tls.clone()).unwrap();
+    let store = Client::with_tls(members.endpoints(), options, tls).unwrap();
     store.put("key", "value").await.unwrap();
     let metrics = members.monitor(3, "/metrics").await.unwrap();
     for line in ["tally_voters 3", "quorate_raft_has_leader 1"] {
@@ -143,7 +145,6 @@ async fn the_sum_survives_a_crash_a_lost_disk_and_a_replaced_member() {
     assert_eq!(members.sum(3).await, 12);
 
     let fourth = members.start(4, Some("join"));
-    let cluster = Cluster::new(members.endpoints(), tls);
     let replace = MembershipChange::new([4], [1]);
     let voters = replace.apply(&cluster, DEADLINE, drop).await.unwrap();
     assert_eq!(voters, [2, 3, 4]);
@@ -154,7 +155,13 @@ async fn the_sum_survives_a_crash_a_lost_disk_and_a_replaced_member() {
     assert_eq!(second.ended().await.code, Some(0));
     assert_eq!(members.sum(4).await, 12);
     assert_eq!(store.get("key").await.unwrap().unwrap().value, "value");
-    drop((third, fourth));
+    // Without a majority, the request exceeds its timeout.
+    drop(fourth);
+    let client = HttpClient::secured(DEADLINE, members.tls.of_http_client().await.unwrap());
+    let request = Request::post(format!("https://{}/add/1", members.addresses[2][1]));
+    let request = request.header("grpc-timeout", "100m").body(Bytes::new());
+    assert_eq!(client.send(request.unwrap()).await.unwrap().status, 504);
+    drop(third);
 }
 
 #[test]

@@ -195,6 +195,7 @@ impl Members {
         let lease_reads = self.settings.lease_reads && consensus == "raft";
         let mut text = format!(
             "cluster = 'search'\nid = {own}\ndata = {data:?}\nconsensus = '{consensus}'\nthreads = {threads}\nplain_text = true\n\
+             unreplicated_transactions = true\n\
              raft = {{ lease_reads = {lease_reads}, batch_entries = {batch_entries} }}\n"
         );
         if secure {
@@ -390,6 +391,7 @@ impl Deployment for Members {
     }
 
     fn found(&self) {
+        self.operate_until_done(None, "cluster init --timeout 3");
         for node in (1..self.settings.founders).filter(|_| self.settings.grown) {
             self.operate_until_done(None, &format!("member add {} --timeout 3", id(node)));
         }

@@ -102,6 +102,7 @@ impl Program {
             let serving = server.run_until(async { stopped.await.unwrap_or_default() });
             running.push((stop, task::spawn(async { serving.await.unwrap() })));
         }
+        cluster.init(&[]);
         let works = || run(&cluster, &cluster, "cluster status").0 == 0;
         until("the cluster works", works).await;
         Program {

@@ -57,6 +57,7 @@ fn assert_refused(cluster: &Cluster, line: &str, status: i32, words: &str) {
 async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
     let mut cluster = Cluster::create(on("zab"));
     switch(&cluster, 3, "multi-paxos");
+    cluster.defer_init();
     cluster
         .ids()
         .into_iter()
@@ -74,6 +75,7 @@ async fn a_peer_or_a_directory_of_another_protocol_is_refused() {
     cluster.kill(3);
     switch(&cluster, 3, "zab");
     cluster.start_member(3);
+    cluster.init(&[]);
     let client = cluster.retrying_client();
     let written = client.put("key", "value").await.unwrap();
     cluster.caught_up(3, written.revision).await;

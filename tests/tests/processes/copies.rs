@@ -314,6 +314,7 @@ async fn rebuild_alone(cluster: &mut Cluster) {
     fs::remove_dir_all(cluster.data(1)).unwrap();
     list_only_first(cluster);
     cluster.start_member(1);
+    cluster.init(&[]);
     works(&cluster.endpoints()[..1]).await;
 }
 
@@ -393,27 +394,5 @@ async fn assert_keeps_serving_after_restart(mut cluster: Cluster, value: &str) {
     sleep(NOTICED_AFTER).await;
     let (_, said) = run(&cluster.endpoints()[..1], "kv get key").await;
     assert_eq!(said.trim(), value);
-    cluster.finish().await;
-}
-
-#[simulated]
-async fn a_founder_that_lists_only_itself_is_a_finding_once_its_cluster_has_grown() {
-    let mut cluster = Cluster::create(Setup::default());
-    let has_finding = async |cluster: &Cluster| {
-        let first = &cluster.endpoints()[..1];
-        works(first).await;
-        let (_, status) = run(first, "cluster status --json").await;
-        status.matches("lists_only_itself").count()
-    };
-    list_only_first(&cluster);
-    cluster.start_member(1);
-    assert_eq!(has_finding(&cluster).await, 0);
-    cluster.start_joining(2);
-    succeeds(&cluster.endpoints()[..1], "member add 2").await;
-    assert_eq!(has_finding(&cluster).await, 1);
-    cluster.kill(1);
-    cluster.write_config(1, |config| config);
-    cluster.start_member(1);
-    assert_eq!(has_finding(&cluster).await, 0);
     cluster.finish().await;
 }

@@ -287,7 +287,7 @@ async fn matrix_equal_copies_agree_with_zab() {
 
 #[simulated(or_real_time)]
 async fn different_access_rules_are_a_warning() {
-    let mut cluster = Cluster::create(Setup::default());
+    let mut cluster = Cluster::create_founded(Setup::default());
     let dir = cluster.dir().to_owned();
     let path = |id| dir.join(format!("rules{id}.toml"));
     let rules = |id, prefix| format!("# Member {id}\n[anonymous]\nread = ['{prefix}']\n");

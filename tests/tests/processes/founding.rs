@@ -1,5 +1,6 @@
 //! A member takes part with its own data directory, or not at all.
 
+use crate::moves::run;
 use quorate_register::{self as register, Held};
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::load::{Load, all_there};
@@ -102,6 +103,40 @@ async fn the_first_start_needs_all_members_and_names_those_that_are_missing() {
 }
 
 #[simulated]
+async fn members_without_their_volumes_serve_nobody_and_a_failed_init_has_no_effect() {
+    let mut cluster = Cluster::start(Setup::default());
+    let client = cluster.retrying_client();
+    client.put("key", "value").await.unwrap();
+    let (endpoints, dir) = (cluster.endpoints(), cluster.dir().to_owned());
+    let volume = |id| dir.join(format!("volume{id}"));
+    for id in cluster.ids() {
+        cluster.kill(id);
+        move_data(&cluster.data(id), &volume(id));
+    }
+    [1, 2].into_iter().for_each(|id| cluster.start_member(id));
+    for (option, reason) in [("", "for member 3"), (" --without 4", "no member 4")] {
+        let (_, said) = run(&endpoints, &format!("cluster init --timeout 2{option}")).await;
+        assert!(said.contains(reason), "{said}");
+    }
+    cluster.start_member(3);
+    for command in ["cluster status", "kv get key", "kv put key lost"] {
+        let (_, said) = run(&endpoints, &format!("{command} --timeout 3")).await;
+        assert!(said.contains("mount its volume"), "{command}: {said}");
+    }
+
+    for id in cluster.ids() {
+        cluster.kill(id);
+        fs::remove_dir_all(cluster.data(id)).unwrap();
+        move_data(&volume(id), &cluster.data(id));
+    }
+    (1..=3).for_each(|id| cluster.start_member(id));
+    let (_, said) = run(&endpoints, "cluster init").await;
+    assert_eq!(said.trim(), "the cluster exists already");
+    assert_eq!(client.get("key").await.unwrap().unwrap().value, "value");
+    cluster.finish().await;
+}
+
+#[simulated]
 async fn clients_learn_whom_a_new_cluster_waits_for() {
     let mut cluster = Cluster::create(Setup::default());
     cluster.start_member(1);
@@ -158,6 +193,7 @@ async fn a_member_with_another_list_of_members_is_named() {
         let (second, third) = (config.find("[members.2]"), config.find("[members.3]"));
         [&config[..second.unwrap()], &config[third.unwrap()..]].concat()
     });
+    cluster.defer_init();
     for id in cluster.ids() {
         cluster.start_member(id);
     }
@@ -166,6 +202,7 @@ async fn a_member_with_another_list_of_members_is_named() {
     cluster.kill(3);
     cluster.write_config(3, |config| config);
     cluster.start_member(3);
+    cluster.init(&[]);
     cluster.retrying_client().put("key", "value").await.unwrap();
     cluster.finish().await;
 }
@@ -277,6 +314,7 @@ async fn directories_of_other_members_and_clusters_are_refused() {
     for id in cluster.ids() {
         cluster.start_member(id);
     }
+    cluster.init(&[]);
     cluster.retrying_client().put("key", "value").await.unwrap();
     cluster.kill(1);
     cluster.kill(2);

@@ -453,7 +453,7 @@ async fn trace_with_spans(collector: &Collector, count: usize) -> Value {
 #[simulated]
 async fn a_call_that_access_rules_refuse_names_its_method_if_that_exists() {
     let collector = collector().await;
-    let cluster = Cluster::create(Setup::default());
+    let cluster = Cluster::create_founded(Setup::default());
     let rules = cluster.dir().join("access.toml");
     fs::write(&rules, "[anonymous]\n").unwrap();
     let access = format!("[access]\nrules = {rules:?}\n");

@@ -196,7 +196,6 @@ impl StatefulSet {
         self.start(0);
         self.passes(0, "livenessProbe:").await;
         (1..PODS).for_each(|pod| self.start(pod));
-        self.all_ready().await;
     }
 
     /// Restarts the last pod, or at a larger scale each pod in turn, and then all at once.
@@ -228,6 +227,7 @@ async fn the_collectors_of_the_manifest_keep_their_traces_through_new_addresses_
         return;
     };
     set.roll_out().await;
+    set.all_ready().await;
     let spans = request("shop", (1..21).map(|trace| span(trace, 1, 0)).collect());
     let url = set.url(0, "otlp-http", "/v1/traces");
     let send = || {
@@ -267,6 +267,12 @@ async fn the_members_of_the_manifest_keep_their_keys_through_new_addresses_and_a
         return;
     };
     set.roll_out().await;
+    // A real pod reaches its own member at the default endpoint.
+    let init = set.value("#   kubectl exec quorate-0 --");
+    let init = format!("{init} --endpoints quorate-0.quorate:7201");
+    let founded = set.in_pod(&init).output().unwrap();
+    assert!(founded.status.success(), "{founded:?}");
+    set.all_ready().await;
     let kv = |set: &StatefulSet, arguments: &str| {
         let mut command = set.in_pod(&format!("quorate kv {arguments}"));
         let endpoints = "quorate-0.quorate:7201,quorate-1.quorate:7201,quorate-2.quorate:7201";

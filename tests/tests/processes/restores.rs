@@ -174,8 +174,9 @@ async fn a_backup_is_restored_into_a_cluster_of_which_a_member_has_never_connect
 
     let mut new = Cluster::create(Setup::default());
     for id in [1, 2] {
-        new.start_member_under(id, &["sh", "-c", r#"exec "$0" "$@" --found-without 3"#]);
+        new.start_member(id);
     }
+    done(&new, "cluster init --without 3");
     new.leader().await;
     let (code, _, errors) = run(&new, &old, "backup restore file --timeout 120");
     assert_eq!(code, 0, "{errors}");

@@ -1,6 +1,6 @@
 //! Peers notice a member that returns with less than it had, and accept one that has only crashed.
 
-use crate::moves::{succeeds, works};
+use crate::moves::{run, succeeds, works};
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::process::move_data;
 use quorate_tests::simulated;
@@ -131,6 +131,20 @@ async fn the_founder_of_a_grown_cluster_refuses_clients_if_it_starts_without_its
     assert!(restore.contains("lists no other member"), "{restore}");
 
     cluster.start_member(1);
+    cluster.says(1, "no data in").await;
+    let (all, first) = (cluster.endpoints(), &cluster.endpoints()[..1]);
+    let (_, said) = run(&all, "cluster init").await;
+    assert!(said.contains("exists already"), "{said}");
+    sleep(NOTICED_AFTER).await;
+    assert_eq!(cluster.status(1).await.unwrap().leader, 0);
+    for command in ["kv get key --any-member", "lock --within 0 deploy -- true"] {
+        let command = command.replacen(' ', " --timeout 1 ", 1);
+        let (_, said) = run(first, &command).await;
+        assert!(said.contains("mount its volume"), "{command}: {said}");
+    }
+
+    // The calls of the earlier cluster may already arrive before the answer.
+    run(first, "cluster init --timeout 2").await;
     cluster.says(1, "has founded a second cluster").await;
     crate::copies::assert_refuses_as_second_cluster(&cluster).await;
     assert!(

@@ -29,7 +29,11 @@ fn issue(ca: &Authority, id: u32) {
 
 /// A cluster whose members have the certificates `n1` to `n3` of `ca`, and use them for peers and clients.
 fn secured() -> (Cluster, Authority) {
-    let cluster = Cluster::create(Setup::default());
+    secure(Cluster::create_founded(Setup::default()))
+}
+
+fn secure(mut cluster: Cluster) -> (Cluster, Authority) {
+    cluster.defer_init();
     let ca = Authority::new(cluster.dir(), "ca");
     for id in cluster.ids() {
         issue(&ca, id);
@@ -159,7 +163,7 @@ async fn a_cluster_serves_by_tls_and_says_what_a_client_does_wrong() {
 
 #[simulated(or_real_time)]
 async fn a_member_with_the_certificate_of_another_is_refused() {
-    let (mut cluster, _ca) = secured();
+    let (mut cluster, _ca) = secure(Cluster::create(Setup::default()));
     // A mistake: the member notices itself.
     cluster.write_config(3, |config| with_tls(&cluster, config, "n2"));
     cluster.start_member(3);
@@ -193,7 +197,7 @@ async fn a_member_with_the_certificate_of_another_is_refused() {
 
 #[simulated(or_real_time)]
 async fn an_outsider_is_no_member() {
-    let (mut cluster, _ca) = secured();
+    let (mut cluster, _ca) = secure(Cluster::create(Setup::default()));
     // Member 2 is without TLS, and member 3 has a certificate of another CA.
     cluster.write_config(2, |config| config);
     fs::create_dir(cluster.dir().join("made")).unwrap();

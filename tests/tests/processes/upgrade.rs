@@ -8,7 +8,7 @@
 
 use quorate_coordination::{Hold, Session};
 use quorate_kv::Client;
-use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::cluster::{Cluster, Setup, UNREPLICATED_TRANSACTIONS};
 use quorate_tests::history::Recording;
 use quorate_tests::linearizability::check;
 use quorate_tests::load::{Load, all_there};
@@ -43,6 +43,7 @@ async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
         ..Setup::default()
     });
     for id in cluster.ids() {
+        cluster.write_config(id, |config| config.replace(UNREPLICATED_TRANSACTIONS, ""));
         cluster.start_member_under(id, &released::instead());
     }
     let client = cluster.retrying_client();

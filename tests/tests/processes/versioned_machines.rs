@@ -109,6 +109,7 @@ impl Program {
         for id in program.cluster.ids() {
             program.start_member(id).await;
         }
+        program.cluster.init(&[]);
         let works = || run(&program.cluster, &program.cluster, "cluster status --all").0 == 0;
         until("the cluster works", works).await;
         program

@@ -1,4 +1,4 @@
-//! `quorate cluster`: a local cluster, the status of a cluster, and leadership transfer.
+//! `quorate cluster`: a local cluster, the founding and the status of a cluster, and leadership transfer.
 
 use clap::{Args, Subcommand};
 use quorate::replica::Unsupported;
@@ -29,6 +29,7 @@ The word in brackets is the verdict of the other members' failure detectors: ali
 
 Examples:
   quorate cluster local
+  quorate cluster init
   quorate cluster status
   quorate cluster hand-over --to 3
   quorate cluster status --endpoints 127.0.0.1:7201 --json";
@@ -38,6 +39,15 @@ enum Request {
     /// Run a cluster on this machine until Ctrl-C.
     #[cfg(feature = "tools")]
     Local(quorate_demo::LocalArgs),
+    /// Found a new cluster, once all its members run with empty data directories.
+    ///
+    /// Run it once, when you deploy the cluster. It changes nothing if the cluster exists. Do not run it at every start:
+    /// it would found an empty cluster whenever the members' volumes are missing.
+    Init {
+        /// Do not wait for this member, which must be restored before its first start; repeat the option or use commas.
+        #[arg(long, value_name = "MEMBER", value_delimiter = ',')]
+        without: Vec<u32>,
+    },
     /// Print one line for every member, and whether the cluster works.
     Status {
         /// Fail unless every member keeps up with the leader, and has a working disk and working links. Wait for this before
@@ -63,6 +73,16 @@ impl ClusterArgs {
         match request {
             #[cfg(feature = "tools")]
             Request::Local(local) => local.run(|| client.cluster()),
+            Request::Init { without } => {
+                let cluster = client.cluster()?;
+                let is_new = runtime()?.block_on(cluster.init(&without, client.timeout))?;
+                print(&match (client.json, is_new) {
+                    (true, _) => json!({ "existed": !is_new }).to_string(),
+                    (false, true) => "the cluster is founded".to_owned(),
+                    (false, false) => "the cluster exists already".to_owned(),
+                })?;
+                Ok(Outcome::Holds)
+            }
             Request::Status { all } => {
                 let cluster = client.cluster()?;
                 let survey =

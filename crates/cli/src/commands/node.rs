@@ -21,9 +21,8 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "FILE", required_unless_present = "example_config")]
     config: Option<PathBuf>,
 
-    /// Found the cluster without this member, which has not started yet or has lost its data; repeat the option
-    /// or use commas. Writes that only these members have stored are lost. Has no effect once the cluster is founded.
-    #[arg(long, value_name = "ID", value_delimiter = ',', requires = "config")]
+    /// Adds to `cluster init --without`. Unit files keep this option after the founding, so it must stay valid.
+    #[arg(long, hide = true, value_delimiter = ',', requires = "config")]
     found_without: Vec<u32>,
 
     /// Join an existing cluster, and wait for `quorate member add`. Has no effect if the member already has data.
@@ -58,9 +57,9 @@ enum ConfigAction {
 }
 
 const HELP: &str = "\
-The member prints one line to standard error when it accepts clients. The first start of a cluster needs all of its
-members, and a waiting member lists the missing ones. A member that has lost its data cannot restart with an empty
-directory: it exits with status 4. Use `quorate member restore` first.
+The member prints one line to standard error when it accepts clients. With an empty data directory it serves nobody: it waits
+until `quorate cluster init` founds a new cluster, which needs all members. If another member knows that the cluster exists, it
+exits with status 4. Mount its volume, or use `quorate member restore` first.
 
 Connections are not encrypted unless the configuration has [tls.peers] and [tls.clients]. Certificates may be replaced
 while the member runs. Behind NAT or in a container, set the listen addresses with listen_peer and listen_client.
@@ -73,7 +72,8 @@ With OTEL_EXPORTER_OTLP_ENDPOINT, it exports the spans of its requests: docs/ope
 Examples:
   quorate node config print > node1.toml
   quorate node config check node1.toml
-  quorate node --config node1.toml";
+  quorate node --config node1.toml
+  quorate cluster init";
 
 impl NodeArgs {
     /// The member's configuration, if there is a valid one. [`NodeArgs::run`] reports the error.

@@ -511,8 +511,11 @@ where
         }
     }
 
-    /// The new deadline of a timer that is due, if it waits for a slow link.
+    /// The new deadline of a timer that is due, if it waits for a slow link or for the founding of the cluster.
     fn restart(&self, timer: M::Timer) -> Option<Instant> {
+        if self.network.holds_timers() {
+            return Some(self.turn.now + self.config.tick);
+        }
         let slow = || self.network.slow_links(self.config.group);
         let waits_for = |mut delayed: Vec<NodeId>| {
             delayed.extend(self.network.delayed(self.delays.valid()));

@@ -179,6 +179,11 @@ pub trait Network: Clone + Send + 'static {
         0
     }
 
+    /// Whether timers that are due must wait, because the node has no cluster yet. False by default.
+    fn holds_timers(&self) -> bool {
+        false
+    }
+
     /// Notifies `to` that messages for it wait for this node's slow disk. May do nothing, which is the default.
     fn notify_delay(&self, _to: NodeId) {}
 
@@ -213,6 +218,9 @@ impl Network for Transport {
     }
     fn unregister(&self, group: GroupId) {
         Transport::unregister(self, group);
+    }
+    fn holds_timers(&self) -> bool {
+        Transport::holds_timers(self)
     }
     fn losses(&self, to: NodeId) -> u64 {
         self.stats().get(&to).map_or(0, |peer| {

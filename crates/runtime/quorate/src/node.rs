@@ -330,6 +330,7 @@ impl Node {
         let peers = members::peer_config(&options);
         let (dir, failures) = (options.data.clone(), failure.clone());
         let keep = Box::new(move |identity: &Identity| identity::keep(&dir, identity, &failures));
+        let awaits_init = network.awaits_init.then(|| members::no_data(&options));
         let Network { tls, joins, .. } = network;
         let address = members::own_address(&options, tls.as_ref());
         let membership = Membership {
@@ -337,6 +338,7 @@ impl Node {
             keep,
             address,
             joins,
+            awaits_init,
         };
         let transport = Transport::of_member(peers, membership, tls.clone());
         let node = Node(Arc::new(Inner {

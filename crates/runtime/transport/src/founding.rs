@@ -12,6 +12,9 @@
 //! Data directories of release 0.1 have no identity. They go the same way among themselves, from `Existing`, and take no part
 //! until then. Members that join later go from `Fresh` to `Founded` once the others have added them to the roster.
 //!
+//! New directories look the same at a first start and when all volumes are missing. So a member that awaits `quorate cluster init`
+//! proposes a roster only during that command, and otherwise follows a peer that has.
+//!
 //! A member binds itself once. So two rosters that were ever founded have no data directory in common: a second
 //! founding takes new directories of *all* members. One that lost its directory meets a member that remembers,
 //! or waits for it. The exception is a founder whose configuration lists only itself: it waits for nobody. If its cluster had
@@ -146,6 +149,8 @@ pub(crate) struct View<'a> {
     pub(crate) listed: &'a BTreeSet<NodeId>,
     /// Members that the operator founds the cluster without.
     pub(crate) without: &'a BTreeSet<NodeId>,
+    /// The reason why a new directory must not propose a roster, if there is one.
+    pub(crate) awaits_init: Option<&'a str>,
     pub(crate) met: &'a BTreeMap<NodeId, Met>,
 }
 
@@ -308,6 +313,10 @@ impl View<'_> {
                 }
                 Err(reason) => missing.push(Missing { member, reason }),
             }
+        }
+        if let Some(reason) = self.awaits_init.filter(|_| self.own.stage == Stage::Fresh) {
+            let (member, reason) = (self.own.member, reason.to_owned());
+            missing.push(Missing { member, reason });
         }
         if !missing.is_empty() {
             return Next::Wait(missing);

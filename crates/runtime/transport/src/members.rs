@@ -57,6 +57,9 @@ pub struct Membership {
     /// Whether a member with a new data directory waits to be added to a cluster that exists. If not, it founds one with the
     /// others in its configuration.
     pub joins: bool,
+    /// If this is set, a new data directory founds a cluster only at [`Transport::init`](crate::Transport::init) of any
+    /// member. Until then, the status has this text as a reason.
+    pub awaits_init: Option<String>,
 }
 
 /// Whether a member takes part in its cluster.
@@ -110,6 +113,10 @@ pub enum ReadmitError {
 pub(crate) struct Members {
     listed: BTreeSet<NodeId>,
     without: Mutex<BTreeSet<NodeId>>,
+    /// See [`Membership::awaits_init`].
+    pub(crate) init_reason: Option<String>,
+    /// Whether there is such a reason, and the cluster is not founded yet.
+    awaits_init: AtomicBool,
     keep: Keep,
     address: Address,
     /// Until it has.
@@ -147,9 +154,12 @@ impl Members {
         links: Arc<Links>,
     ) -> Self {
         listed.insert(membership.identity.member);
+        let is_founded = matches!(membership.identity.stage, Stage::Founded(_));
         let members = Members {
             listed,
             without: Mutex::default(),
+            awaits_init: (membership.awaits_init.is_some() && !is_founded).into(),
+            init_reason: membership.awaits_init,
             keep: membership.keep,
             address: membership.address,
             joins: membership.joins.into(),
@@ -168,7 +178,7 @@ impl Members {
             identity: watch::Sender::new(membership.identity),
             status: watch::Sender::new(MembershipStatus::Waiting(Vec::new())),
         };
-        // A cluster of one needs nobody to be founded.
+        // A cluster of one needs no peer to be founded.
         members.advance();
         members
     }
@@ -427,6 +437,42 @@ impl Members {
         self.news.notify_one();
     }
 
+    /// See [`Transport::awaits_init`](crate::Transport::awaits_init).
+    pub(crate) fn awaits_init(&self) -> bool {
+        self.awaits_init.load(Ordering::Acquire)
+    }
+
+    /// See [`Transport::init`](crate::Transport::init).
+    pub(crate) fn init(&self, mut without: BTreeSet<NodeId>) -> Result<(), MembershipStatus> {
+        let (closed, own) = (self.closed.lock(), self.identity());
+        if *closed || self.is_refused() || own.stage.roster().is_some() {
+            return Ok(());
+        }
+        without.extend(self.without.lock().iter());
+        let next = View {
+            own: &own,
+            address: &self.address,
+            joins: self.joins.load(Ordering::Relaxed),
+            listed: &self.listed,
+            without: &without,
+            awaits_init: None,
+            met: &self.met.lock(),
+        }
+        .next();
+        self.news.notify_one();
+        let member = own.member;
+        match next {
+            Next::Become(stage) => self.change(Identity { stage, ..own }).map_err(|error| {
+                let reason = error.to_string();
+                MembershipStatus::Refused(FoundingError::NotDurable { member, reason })
+            }),
+            Next::Wait(missing) => Err(MembershipStatus::Waiting(missing)),
+            Next::Apply(missing) => Err(MembershipStatus::Joining(missing)),
+            Next::Refuse(error) => Err(MembershipStatus::Refused(error)),
+            Next::Done => Ok(()),
+        }
+    }
+
     /// Acts on what is learned, for as long as the transport runs.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
@@ -462,6 +508,7 @@ impl Members {
                     joins: self.joins.load(Ordering::Relaxed),
                     listed: &self.listed,
                     without: &self.without.lock(),
+                    awaits_init: self.init_reason.as_deref(),
                     met: &self.met.lock(),
                 };
                 let has_written = self.has_written.load(Ordering::SeqCst);
@@ -562,6 +609,9 @@ impl Members {
             if !has_same_members || old.start() != new.start() {
                 return Err(error);
             }
+        }
+        if matches!(new.stage, Stage::Founded(_)) {
+            self.awaits_init.store(false, Ordering::Release);
         }
         let old = self.identity.send_replace(new.clone());
         if let (Some(old), Some(new)) = (old.stage.roster(), new.stage.roster()) {

@@ -72,6 +72,7 @@ fn founded(config: &PeerConfig) -> Membership {
             ..Address::default()
         },
         joins: false,
+        awaits_init: None,
     }
 }
 
@@ -605,6 +606,7 @@ async fn a_full_disk_delays_a_change_of_the_identity_and_other_errors_refuse_it(
             }),
             address: Default::default(),
             joins: false,
+            awaits_init: None,
         };
         let transport = Transport::of_member(config(N1, &BTreeMap::new()), membership, None);
         assert_eq!(transport.roster(), None);
@@ -645,6 +647,7 @@ async fn with_tls_only_a_listed_newcomer_can_report_its_own_addition() {
         keep: Box::new(|_| Ok(())),
         address: address(name),
         joins: false,
+        awaits_init: None,
     };
     for (is_listed, has_left, name, refusal) in [
         (true, false, N2, None),
@@ -723,6 +726,7 @@ async fn a_member_that_does_not_dial_learns_the_address_of_a_peer_on_its_roster(
             keep: Box::new(|_| Ok(())),
             address,
             joins: false,
+            awaits_init: None,
         }
     };
     let (listener, own) = listener().await;

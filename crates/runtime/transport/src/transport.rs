@@ -303,6 +303,33 @@ impl Transport {
         self.0.members.found_without(members.into_iter().collect());
     }
 
+    /// Proposes a cluster of all listed members, as [`Transport::found_without`] does for `without`. The other members follow.
+    /// Changes nothing if this member has accepted a roster already. Blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// The reason why this member cannot propose it now. The call then has no effect, now or later.
+    pub fn init(&self, without: BTreeSet<NodeId>) -> Result<(), MembershipStatus> {
+        self.0.members.init(without)
+    }
+
+    /// Whether this member would [await](Membership::awaits_init) [`Transport::init`] if its data directory were new.
+    pub fn needs_init(&self) -> bool {
+        self.0.members.init_reason.is_some()
+    }
+
+    /// Whether this member [awaits](Membership::awaits_init) the founding of its cluster. Its volume may then be missing, so its
+    /// state must not be served. Cheap.
+    pub fn awaits_init(&self) -> bool {
+        self.0.members.awaits_init()
+    }
+
+    /// Whether the groups must not fire their timers. A member that lists only itself would elect itself before its cluster exists.
+    #[inline]
+    pub fn holds_timers(&self) -> bool {
+        self.0.config.peers.len() <= 1 && self.awaits_init()
+    }
+
     /// The identity stored in the member's data directory.
     pub fn identity(&self) -> Identity {
         self.0.members.identity()

@@ -1,4 +1,4 @@
-//! Administration of a cluster as a client: what `quorate cluster status`, `quorate member` and `quorate backup` do.
+//! Administration of a cluster as a client: what `quorate cluster`, `quorate member` and `quorate backup` do.
 //!
 //! [`Survey`] asks all members for their status. [`MembershipChange`] adds and removes members, and first has those that
 //! leave hand over the data that only they have. [`backup`] saves and restores the data of all replicated services.
@@ -7,6 +7,7 @@
 
 pub mod backup;
 mod change;
+mod founding;
 mod hand_over;
 mod survey;
 
@@ -22,11 +23,12 @@ pub const TRANSACTIONS_LACK_MAJORITY: &str = "transactions have not reached a ma
 
 use quorate_kv::{Credentials, Tls, Token};
 
-/// The generated service, client and messages of `records.proto`.
+/// The generated services, clients and messages of `records.proto` and `founding.proto`.
 #[doc(hidden)]
 #[allow(unreachable_pub, clippy::all)]
 pub mod proto {
     tonic::include_proto!("quorate.records.v1");
+    tonic::include_proto!("quorate.founding.v1");
 
     /// The definitions as an encoded `FileDescriptorSet`, for gRPC reflection.
     pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("descriptors");

@@ -33,7 +33,7 @@ const LAST_WORD: &str = "good night";
 const BREATH: Duration = Duration::from_millis(2);
 
 pub(super) async fn acts(story: &Story, members: &mut Members) -> Result<Outcome, Failure> {
-    founding(story, members)?;
+    founding(story, members).await?;
     conversation(story, members).await?;
     let chatters = chat(story, members).await?;
     let (told, said) = settle(members, chatters).await?;
@@ -62,7 +62,7 @@ fn failure(error: FollowError) -> Failure {
     }
 }
 
-fn founding(story: &Story, members: &mut Members) -> Result<(), Failure> {
+async fn founding(story: &Story, members: &mut Members) -> Result<(), Failure> {
     story.line(format_args!(
         "a chat on three members, on this machine: {}",
         members.dir().display()
@@ -72,6 +72,7 @@ fn founding(story: &Story, members: &mut Members) -> Result<(), Failure> {
         let member = members.describe(id);
         story.line(format_args!("member {id} starts, for {name}: {member}"))?;
     }
+    members.init().await?;
     story.line(
         "nobody leads and no majority is needed: each member sends its own messages to the others",
     )

@@ -59,6 +59,7 @@ pub(super) async fn founding(story: &Story, members: &mut Members) -> Result<Lea
         let member = members.describe(id);
         story.line(format_args!("member {id} starts: {member}"))?;
     }
+    members.init().await?;
     let leader = members.leader_after(0, STEP_TIMEOUT).await?;
     story.line(format_args!(
         "member {} is elected ({} {}): it orders all writes, and has each on two disks before it answers",

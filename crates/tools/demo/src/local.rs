@@ -240,17 +240,15 @@ impl LocalCluster {
                 _ => Err(why),
             });
             // Another cluster on the same ports answers too, so these processes must have reported that they serve.
+            let are_own = (self.processes.keys()).all(|id| self.log(*id).contains(" is ready: "));
             match verdict {
-                Ok(verdict)
-                    if self
-                        .processes
-                        .keys()
-                        .all(|id| self.log(*id).contains(" is ready: ")) =>
-                {
-                    return Ok(verdict);
-                }
+                Ok(verdict) if are_own => return Ok(verdict),
                 Ok(why) | Err(why) if Instant::now() > deadline => {
                     return Err(Failure::Cluster(why));
+                }
+                // After a failure, the next survey has the reason.
+                _ if are_own && survey.not_founded().is_some() => {
+                    drop(client.init(&[], Duration::from_secs(1)).await);
                 }
                 _ => {}
             }
@@ -339,7 +337,8 @@ fn config(dir: &Path, id: u32, members: u32, base_port: u16, consensus: Protocol
     let data = toml::Value::from(dir.join(format!("n{id}")).to_string_lossy().into_owned());
     let [_, _, metrics] = addresses(base_port, id);
     let mut text = format!(
-        "cluster = \"local\"\nid = {id}\ndata = {data}\nconsensus = \"{consensus}\"\nmetrics = \"{metrics}\"\n"
+        "cluster = \"local\"\nid = {id}\ndata = {data}\nconsensus = \"{consensus}\"\nmetrics = \"{metrics}\"\n\
+         unreplicated_transactions = true\n"
     );
     for id in 1..=members {
         let [peer, client, _] = addresses(base_port, id);

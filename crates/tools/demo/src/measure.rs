@@ -24,6 +24,7 @@ impl Members {
         for id in self.ids() {
             self.start(id)?;
         }
+        self.init().await?;
         self.leader_after(0, STEP_TIMEOUT).await.map(drop)
     }
 

@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use quorate_admin::Cluster;
 use quorate_kv::{Client, ClientOptions, Protocol};
 use quorate_process::ports;
 use quorate_tool_support::Failure;
@@ -13,12 +14,15 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::process::{Process, last_lines};
-use crate::shell;
+use crate::{STEP_TIMEOUT, shell};
 
 const MEMBERS: u32 = 3;
 
 /// How often a member is asked how far it is.
 const POLL: Duration = Duration::from_millis(5);
+
+/// The time for one attempt to found the cluster, after which the processes are checked.
+const INIT_ATTEMPT: Duration = Duration::from_secs(2);
 
 /// The leader and its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,6 +154,19 @@ impl Members {
             member.process = Some(process);
         }
         Ok(())
+    }
+
+    /// Founds the cluster, once all members have been started.
+    pub(super) async fn init(&mut self) -> Result<(), Failure> {
+        let (cluster, began) = (Cluster::new(self.endpoints(), None), Instant::now());
+        loop {
+            match cluster.init(&[], INIT_ATTEMPT).await {
+                Ok(_) => return Ok(()),
+                Err(error) if began.elapsed() > STEP_TIMEOUT => return Err(error.into()),
+                Err(_) => self.check_processes()?,
+            }
+            sleep(POLL).await;
+        }
     }
 
     /// Ends a member with SIGKILL: it gets no chance to say or to write anything.
@@ -319,7 +336,7 @@ fn config(dir: &Path, id: u32, addresses: &[[String; 3]], setup: &Setup) -> Stri
         toml::Value::from(path.to_string_lossy().into_owned())
     };
     let mut text = format!(
-        "cluster = \"demo\"\nid = {id}\ndata = {}\nconsensus = \"{}\"\n",
+        "cluster = \"demo\"\nid = {id}\ndata = {}\nconsensus = \"{}\"\nunreplicated_transactions = true\n",
         path("data"),
         setup.consensus
     );

@@ -35,7 +35,7 @@ const BERTAS: u32 = 2;
 type Registers = BTreeMap<usize, Bytes>;
 
 pub(super) async fn acts(story: &Story, members: &mut Members) -> Result<Outcome, Failure> {
-    founding(story, members)?;
+    founding(story, members).await?;
     let (anna, berta) = (client(members, ANNAS)?, client(members, BERTAS)?);
     first(story, &anna, &berta).await?;
     let Some(held) = race(story, members, anna, berta).await? else {
@@ -78,7 +78,7 @@ fn client(members: &Members, first: u32) -> Result<Client, Failure> {
     Ok(Client::new(endpoints, options)?)
 }
 
-fn founding(story: &Story, members: &mut Members) -> Result<(), Failure> {
+async fn founding(story: &Story, members: &mut Members) -> Result<(), Failure> {
     story.line(format_args!(
         "write-once registers on three members, on this machine: {}",
         members.dir().display()
@@ -88,6 +88,7 @@ fn founding(story: &Story, members: &mut Members) -> Result<(), Failure> {
         let member = members.describe(id);
         story.line(format_args!("member {id} starts: {member}"))?;
     }
+    members.init().await?;
     story.line("nobody leads: any member decides, together with one other")
 }
 

@@ -84,6 +84,7 @@ async fn founding(story: &Story, members: &mut Members) -> Result<Client, Failur
         let member = members.describe(id);
         story.line(format_args!("member {id} starts: {member}"))?;
     }
+    members.init().await?;
     let options = ClientOptions {
         timeout: STEP_TIMEOUT,
         // A member that was killed does not keep anybody waiting for long.

@@ -28,6 +28,7 @@ async fn guests(members: &Members, id: usize) -> Value {
 async fn started(options: &[&str]) -> Members {
     let mut members = Members::new(1);
     (1..=3).for_each(|id| members.start(id, options));
+    members.cluster().init(&[], DEADLINE).await.unwrap();
     for id in 1..=3 {
         members.ready(id).await;
     }

@@ -114,6 +114,7 @@ async fn no_acknowledged_row_is_lost_or_doubled() {
     let rng = &mut StdRng::seed_from_u64(seed);
     let members = &mut Members::new(if mib < 1024 { 1 } else { 16 });
     (1..=3).for_each(|id| members.start(id, &[]));
+    members.cluster().init(&[], DEADLINE).await.unwrap();
     let create = json!({"sql": "CREATE TABLE IF NOT EXISTS t (writer, sequence, text)"});
     retry(&members.http, Method::POST, "/execute", create).await;
     let mut writers = Writers::start(&members.http);

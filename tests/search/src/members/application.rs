@@ -3,7 +3,7 @@
 use super::security::OPERATOR_TOKEN;
 use axum::http::{Request, StatusCode};
 use axum::{Router, routing::get};
-use quorate::{GroupId, Index, NodeId, RequestError, StateMachine};
+use quorate::{GroupId, Index, RequestError, StateMachine};
 use quorate_server::{Config, Right, Server, Service, Start};
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -96,11 +96,6 @@ pub(crate) fn main(arguments: &[String]) -> ExitCode {
         ["member", "restore", "--config", config] => (config, Start::Restore),
         ["node", "--config", config] => (config, Start::Normal),
         ["node", "--config", config, "--join"] => (config, Start::Join),
-        ["node", "--config", config, option] => {
-            let absent = option.trim_start_matches("--found-without=").parse();
-            let absent = NodeId(absent.expect("the search passes an id"));
-            (config, Start::FoundWithout(vec![absent]))
-        }
         _ => unreachable!("the search passes no other arguments"),
     };
     crate::start_node_log();

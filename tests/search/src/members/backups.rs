@@ -160,12 +160,13 @@ impl Members {
     /// Founds a new cluster on the same machines. Sometimes one member is left out, and is then restored.
     fn found_again(&self, rng: &mut Rng) {
         let absent = (rng.u32(0..4) == 0).then(|| self.world.any_node(rng));
-        let option = absent.map(|node| format!("--found-without={}", id(node)));
         for node in self.world.others(absent) {
-            self.configure(node, option.as_deref().as_slice());
+            self.configure(node, &[]);
             self.world.start(node);
         }
         self.workload.begin_new_cluster();
+        let without = absent.map_or_else(String::new, |node| format!(" --without {}", id(node)));
+        self.operate_until_done(None, &format!("cluster init --timeout 3{without}"));
         if let Some(node) = absent {
             self.operate_until_done(None, "cluster status --timeout 1");
             self.configure(node, &[]);

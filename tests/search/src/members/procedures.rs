@@ -74,8 +74,9 @@ const PREPARATIONS: [(&str, Procedure); 7] = [
 ];
 
 /// The subcommands of `quorate` that change a cluster of members, each with a procedure that runs it.
-pub const MEMBER_COMMANDS: [(&str, &str); 7] = [
+pub const MEMBER_COMMANDS: [(&str, &str); 8] = [
     ("cluster hand-over", HAND_OVER),
+    ("cluster init", NEW_CLUSTER),
     ("member add", RESIZE),
     ("member remove", RESIZE),
     ("member replace", REPLACE),
@@ -90,8 +91,8 @@ const SNAPSHOT_AFTER_BYTES: usize = 9 << 20;
 /// The records of transactions have no second copy. While a member has lost them, the removal of another one is refused.
 const LOST_TRANSACTIONS: &str = "has lost its store for transactions";
 
-/// The warning of a cluster of one at which a member of an earlier cluster calls.
-const SECOND_CLUSTER: &str = "of another cluster with this name";
+/// The status of a member that waits with an empty directory.
+const NO_DATA: &str = "no data in";
 
 /// A file that `backup save` has reported as complete.
 pub(super) struct Backup {
@@ -256,18 +257,16 @@ impl Members {
             true => self.world.mark_damaged(node),
             false => self.restore(node),
         }
-        // The manual says that a founder which lists only itself loses the writes that it accepts until a peer calls it.
-        let may_found = starts_empty && self.settings.grown && node == 0;
-        let pause = may_found.then(|| self.world.pause_clients());
-        let earlier = self.world.whole_log(node).len();
         self.world.start(node);
-        if let Some(_pause) = pause {
+        // A founder that lists only itself meets no peer that would make it exit, so it waits until the operator stops it.
+        if starts_empty && self.settings.grown && node == 0 {
+            let address = self.world.address(node, super::CLIENT_PORT);
+            let status = format!("cluster status --timeout 1 --endpoints {address}");
             let has_refused = || {
                 if !self.world.is_damaged(node) {
                     return Ok(());
                 }
-                // After a restart, the founder only warns, and the operator stops it.
-                if self.world.whole_log(node)[earlier..].contains(SECOND_CLUSTER) {
+                if (self.attempt(None, &status)).is_err_and(|output| output.contains(NO_DATA)) {
                     self.world.begin_repair(node);
                 }
                 Err("it still runs".to_owned())

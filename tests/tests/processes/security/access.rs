@@ -54,7 +54,7 @@ fn write_rules(dir: &Path, rules: &str) -> String {
 
 /// A cluster that does not run yet. Anonymous clients may only ask for the status, as the harness does.
 fn cluster_with(rules: &str, sections: &str) -> Cluster {
-    let cluster = Cluster::create(Setup::default());
+    let cluster = Cluster::create_founded(Setup::default());
     let access = write_rules(cluster.dir(), &format!("[anonymous]\n{rules}"));
     for id in cluster.ids() {
         cluster.write_config(id, |config| format!("{config}{access}{sections}"));

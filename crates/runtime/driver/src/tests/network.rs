@@ -34,6 +34,7 @@ async fn three_drivers_talk_over_loopback() {
                 ..Address::default()
             },
             joins: false,
+            awaits_init: None,
         };
         let transport =
             Transport::of_member(PeerConfig::new("toys", id, peers.clone()), membership, None);

@@ -82,7 +82,8 @@ impl Node {
         if let Some(finding) = self.second_cluster() {
             return Some(finding);
         }
-        let would_found = self.0.options.members.len() == 1 && !self.0.joins;
+        let would_found =
+            self.0.options.members.len() == 1 && !self.0.joins && !self.0.transport.needs_init();
         (would_found && self.members().len() > 1).then(|| {
             let message = format!(
                 "member {} lists only itself, although its cluster has grown. If it starts without its volume, it founds a \
@@ -137,6 +138,14 @@ impl NodeOptions {
     pub fn may_be_rehearsal(&self) -> bool {
         Acceptance::read(&self.data).is_some_and(|it| it != Acceptance::Recovery)
     }
+}
+
+/// The reason that a member with a new data directory gives while it awaits `quorate cluster init`.
+pub(super) fn no_data(options: &NodeOptions) -> String {
+    format!(
+        "no data in {}: mount its volume, or run `quorate cluster init` if the cluster is new",
+        options.data.display()
+    )
 }
 
 /// The address that the member of `options` advertises.

@@ -41,6 +41,9 @@ pub struct Network {
     /// Whether the cluster exists already, and will [add](crate::replica::AsLeader::change_members) this node. Applies only to a
     /// node with a new data directory.
     pub joins: bool,
+    /// Whether a new data directory founds a cluster only at `quorate cluster init`, which `quorate-server` serves.
+    #[doc(hidden)]
+    pub awaits_init: bool,
 }
 
 impl Network {

@@ -44,8 +44,11 @@ impl Node {
         Some(Finding::new("second_cluster", Severity::Critical, message))
     }
 
-    /// Fails with the finding `second_cluster`, because the member's state may then be that of the wrong cluster. Cheap.
+    /// Fails if the member's state may be that of the wrong cluster, or empty because its volume is missing. Cheap.
     pub(crate) fn check_no_rival(&self) -> Result<(), NotReady> {
+        if self.0.transport.awaits_init() {
+            self.check_founded().map_err(NotReady::NotFounded)?;
+        }
         (self.second_cluster()).map_or(Ok(()), |finding| Err(NotReady::Impaired(finding)))
     }
 

@@ -117,10 +117,14 @@ async fn a_restarted_second_cluster_refuses_all_requests_while_the_earlier_one_c
     for id in 1..=3 {
         soon(cluster.node(id).founded()).await.unwrap();
     }
-    cluster.lose(1).await;
-    cluster.stop(2).await;
-    cluster.stop(3).await;
+    let warns = |node: &Node| (node.findings().iter()).any(|it| it.kind == "lists_only_itself");
+    assert!(!warns(cluster.node(1)));
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
     let others = cluster.peers.split_off(&NodeId(2));
+    assert!(warns(cluster.start(1, &[]).await));
+    cluster.lose(1).await;
     cluster.start(1, &[]).await;
     cluster.stop(1).await;
     let mut status = cluster.start(1, &[]).await.membership_status();

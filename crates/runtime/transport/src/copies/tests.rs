@@ -58,6 +58,7 @@ pub(super) fn view<'a>(
         joins: false,
         listed: NONE,
         without: NONE,
+        awaits_init: None,
         met,
     }
 }

@@ -30,6 +30,8 @@ struct State {
     founded: BTreeSet<Roster>,
     /// Data directories made so far.
     directories: u64,
+    /// Whether each member may propose a roster from a new directory.
+    may_propose: [bool; 3],
 }
 
 impl State {
@@ -40,6 +42,7 @@ impl State {
             met: Default::default(),
             founded: BTreeSet::new(),
             directories: 3,
+            may_propose: [true; 3],
         }
     }
 
@@ -62,6 +65,7 @@ impl State {
             joins: false,
             listed: &listed,
             without: &BTreeSet::new(),
+            awaits_init: (!self.may_propose[at]).then_some("it has no data"),
             met: &met.collect(),
         };
         view.next()
@@ -152,9 +156,27 @@ proptest! {
     #[test]
     fn members_that_keep_their_directories_found_one_cluster(steps in steps(false), old: bool) {
         let mut state = State::first(if old { &Stage::Existing } else { &Stage::Fresh });
+        state.may_propose = [!old; 3];
         steps.into_iter().for_each(|step| state.step(step));
         let settled = settle(state);
         prop_assert_eq!(settled.founded.len(), 1);
+        for at in 0..3 {
+            prop_assert_eq!(settled.next(at), Next::Done);
+        }
+    }
+
+    #[test]
+    fn new_directories_found_a_cluster_only_after_one_init(steps in steps(true), at in 0..3usize) {
+        let mut state = State::first(&Stage::Fresh);
+        state.may_propose = [false; 3];
+        steps.into_iter().for_each(|step| state.step(step));
+        let mut state = settle(state);
+        prop_assert!(state.disks.iter().all(|disk| disk.stage == Stage::Fresh));
+        // The command lasts for one step of one member.
+        state.may_propose[at] = true;
+        prop_assert!(state.advance(at));
+        state.may_propose[at] = false;
+        let settled = settle(state);
         for at in 0..3 {
             prop_assert_eq!(settled.next(at), Next::Done);
         }
@@ -254,6 +276,7 @@ fn alone(own: &Identity, joins: bool, peers: &[&Identity]) -> Next {
         joins,
         listed: &listed,
         without: &BTreeSet::new(),
+        awaits_init: None,
         met: &met.collect(),
     };
     view.next()

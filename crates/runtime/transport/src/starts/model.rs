@@ -158,6 +158,7 @@ impl State {
             joins: false,
             listed: &BTreeSet::new(),
             without: &BTreeSet::new(),
+            awaits_init: None,
             met: &BTreeMap::from_iter(met),
         };
         match view.next() {

@@ -40,6 +40,7 @@ fn membership(member: NodeId, roster: &Roster, peer: &str) -> Membership {
         keep: Box::new(|_| Ok(())),
         address: address(peer),
         joins: false,
+        awaits_init: None,
     }
 }
 

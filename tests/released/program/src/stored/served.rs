@@ -54,6 +54,8 @@ async fn serve(data: &Path, backup: Option<&Path>, work: Work<'_>) -> Result<(),
     server.accept_http1();
     let kv = server.kv().clone();
     let worked = async {
+        let cluster = Cluster::new(vec![address.clone()], None);
+        cluster.init(&[], PATIENCE).await?;
         kv.ready(PATIENCE).await?;
         for bank in &banks {
             bank.ready(PATIENCE).await?;

@@ -36,6 +36,8 @@ async fn serve(
     let replica = server.replicate(FIRST_USER_GROUP, "alarms", Alarms::default())?;
     let kv = server.kv().clone();
     let worked = async {
+        let cluster = Cluster::new(vec![client.to_string()], None);
+        cluster.init(&[], PATIENCE).await?;
         kv.ready(PATIENCE).await?;
         patiently(async || {
             let status = replica.version_status();
@@ -49,7 +51,6 @@ async fn serve(
             timeout: PATIENCE,
             ..ClientOptions::default()
         };
-        let cluster = Cluster::new(vec![client.to_string()], None);
         work(
             &replica,
             &cluster,
