@@ -59,8 +59,13 @@ async fn all_services_are_restored_from_a_cluster_and_from_a_survivor() {
     }
     old.caught_up(3, old.applied().await).await;
     old.kill(1);
-    let (saved, errors) = done(&old, &old, "backup save running --json");
-    assert!(errors.contains("the stores for transactions"), "{errors}");
+    let (code, _, errors) = run(&old, &old, "backup save running --timeout 60");
+    assert!(
+        code == 1 && errors.contains("--without 'absent-members'"),
+        "{errors}"
+    );
+    let save = "backup save running --json --without absent-members --without transactions";
+    let (saved, _) = done(&old, &old, save);
     let saved: Value = serde_json::from_str(&saved).unwrap();
     let counts = ["keys", "registers", "messages"].map(|name| &saved[name]);
     assert_eq!(counts, [1, 21, 2]);
@@ -71,10 +76,7 @@ async fn all_services_are_restored_from_a_cluster_and_from_a_survivor() {
     let config = format!("--config {}", old.config(3).display());
     done(&old, &old, &format!("backup save survivor {config}"));
     let (_, errors) = done(&old, &old, &format!("kv snapshot save keys {config}"));
-    assert!(
-        errors.contains("not in the file: registers; the feed"),
-        "{errors}"
-    );
+    assert!(errors.contains("registers and the feed too"), "{errors}");
     let (code, _, errors) = run(&old, &old, &format!("kv snapshot save survivor {config}"));
     assert!(code == 2 && errors.contains("would be lost"), "{errors}");
 
@@ -112,11 +114,27 @@ async fn all_services_are_restored_from_a_cluster_and_from_a_survivor() {
 }
 
 #[simulated]
-async fn a_stopped_member_is_removed_only_by_force() {
+async fn keys_of_transactions_fail_a_backup_and_the_removal_of_their_stopped_member() {
     let mut cluster = Cluster::start(Setup::default());
     cluster.leader().await;
     done(&cluster, &cluster, "txn deposit 3/alice 100");
+    let lacks_keys = |cluster: &Cluster, options: &str| {
+        let line = format!("backup save file --timeout 60{options}");
+        let (code, _, errors) = run(cluster, cluster, &line);
+        assert!(
+            code == 1 && errors.contains("--without 'transactions'"),
+            "{errors}"
+        );
+        done(
+            cluster,
+            cluster,
+            &format!("backup save file --without transactions{options}"),
+        );
+    };
+    lacks_keys(&cluster, "");
     cluster.kill(3);
+    lacks_keys(&cluster, "");
+    lacks_keys(&cluster, " --config member3.toml");
     let (code, _, errors) = run(&cluster, &cluster, "member remove 3");
     let is_explained = errors.contains("may have keys") && errors.contains("--force");
     assert!(code == 3 && is_explained, "{errors}");

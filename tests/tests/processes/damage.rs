@@ -261,7 +261,7 @@ async fn members_without_any_intact_copy_name_the_entries_and_a_backup_saves_the
             );
         }
         let (code, said) = it.run("backup save rest --config member1.toml");
-        assert!(code == 0 && said.contains("damaged"), "{said}");
+        assert!(code == 1 && said.contains("damaged-records"), "{said}");
         let saved = fs::read(it.cluster.dir().join("rest")).unwrap();
         let saved = String::from_utf8_lossy(&saved);
         for text in ["value 1", "value 3", "decision 2", "message 2", "item 2"] {

@@ -178,7 +178,11 @@ async fn one_hung_member_does_not_extend_a_timeout() {
     assert_eq!(value.trim(), "1", "{errors}");
 
     let began = Instant::now();
-    let (code, _, errors) = run(&cluster, &cluster, "backup save saved --timeout 2");
+    let (code, _, errors) = run(
+        &cluster,
+        &cluster,
+        "backup save saved --timeout 2 --without transactions",
+    );
     assert_eq!(code, 0, "{errors}");
     assert!(began.elapsed() < 2 * TIMEOUT, "{:?}", began.elapsed());
 

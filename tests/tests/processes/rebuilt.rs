@@ -20,6 +20,7 @@ async fn rebuild(cluster: &mut Cluster) {
     for id in cluster.ids() {
         cluster.start_member(id);
     }
+    cluster.init(&[]);
     cluster.leader().await;
 }
 

@@ -9,11 +9,10 @@ use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate::replica::SalvageError;
 use quorate_admin::backup::{
-    self, BackupError, Conflict, Contents, Groups, Restore, Restored, Scope, Source,
+    self, BackupError, Conflict, Contents, Groups, Omission, Restore, Restored, Scope, Source,
     is_standard_output,
 };
 use quorate_admin::{Cluster, STATUS_TIMEOUT, Survey};
-use quorate_client::Deadline;
 use quorate_kv::Client;
 use quorate_server::{AVAILABLE, Config, FEED, KV, REGISTERS};
 use quorate_tool_support::{Failure, Outcome, print, runtime};
@@ -34,7 +33,10 @@ pub(crate) struct BackupArgs {
 
 const HELP: &str = "\
 A backup contains the key-value store with its key spaces, the registers, the messages that the feed retains, and a program's own
-state machines if they support backups. It does not contain the transaction stores, locks, or keys with a time to live or a lease.
+state machines if they support backups. Keys with a time to live keep their remaining time. Locks are not saved.
+
+If the file lacks acknowledged data, such as keys of `quorate txn`, `save` writes it, names that data, and exits with 1.
+--without accepts each omission by its name.
 
 `restore` writes into a running cluster, usually a new one; stop its clients first. An interrupted restore continues when it is
 run again, and sagas wait until it is complete. If the cluster has other data than the file, nothing is written and the exit
@@ -56,6 +58,8 @@ enum Request {
         /// Read the data directory of the stopped member that has this configuration, without any cluster.
         #[arg(long, value_name = "CONFIG")]
         config: Option<PathBuf>,
+        #[command(flatten)]
+        accepted: Accepted,
     },
     /// Write the data of a file into a running cluster.
     Restore {
@@ -74,6 +78,33 @@ enum Request {
         /// The file; `-` is standard input.
         file: PathBuf,
     },
+}
+
+/// The data that a file may lack.
+#[derive(Debug, Args)]
+#[group(skip)]
+pub(super) struct Accepted {
+    /// Exit with 0 although the file lacks the data of this name, which the command prints. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    without: Vec<String>,
+}
+
+impl Accepted {
+    /// Prints the `omissions` of a saved file, and returns the command's outcome.
+    pub(super) fn judge(&self, omissions: &[Omission]) -> Outcome {
+        let mut outcome = Outcome::Holds;
+        for Omission { name, what, .. } in omissions {
+            note!("quorate: the file lacks {what}");
+            if !self.without.contains(name) {
+                note!(
+                    "quorate: to accept that, pass --without '{}'",
+                    name.escape_debug()
+                );
+                outcome = Outcome::Refuted;
+            }
+        }
+        outcome
+    }
 }
 
 fn named_version(text: &str) -> Result<(String, u16), &'static str> {
@@ -99,15 +130,22 @@ impl BackupArgs {
         let endpoints = cluster.endpoints.clone();
         let store = &Client::with_credentials(endpoints, options, cluster.credentials())?;
         match &self.request {
-            Request::Save { file, config } => {
+            Request::Save {
+                file,
+                config,
+                accepted,
+            } => {
                 let running = Source::Cluster {
                     cluster,
                     store,
                     timeout,
                 };
-                let (contents, left_out) =
+                let (contents, omissions) =
                     save(running, config.as_deref(), Scope::All, file).await?;
-                self.print("saved", file, &contents, &left_out, None)
+                let mut left_out = vec!["locks".to_owned()];
+                left_out.extend(omissions.iter().map(Omission::to_string));
+                self.print("saved", file, &contents, &left_out, None)?;
+                Ok(accepted.judge(&omissions))
             }
             Request::Restore {
                 file,
@@ -149,7 +187,8 @@ impl BackupArgs {
         left_out: &[String],
         restored: Option<&Restored>,
     ) -> Result<Outcome, Failure> {
-        let is_taken = matches!(self.request, Request::Save { .. }) && is_standard_output(file);
+        let is_save = matches!(self.request, Request::Save { .. });
+        let is_taken = is_save && is_standard_output(file);
         let (keys, revision) = (contents.store.keys, contents.store.revision);
         let (file, registers, messages) = (file.display(), contents.registers, contents.messages);
         let mut line = format!(
@@ -174,7 +213,7 @@ impl BackupArgs {
             line += &format!("; added state machines: {}", contents.added);
             object["added"] = contents.added.into();
         }
-        if contents.unreached > 0 {
+        if contents.unreached > 0 && !is_save {
             note!(
                 "quorate: members that were not reached: {}; their latest writes in AP spaces may be missing from the file",
                 contents.unreached
@@ -190,6 +229,7 @@ impl BackupArgs {
             }
             object["written"] = done.written.into();
             object["deleted"] = done.deleted.into();
+            object["expired"] = done.expired.into();
             object["skipped"] = done.skipped.iter().map(ToString::to_string).collect();
         }
         let summary = match self.client.json {
@@ -211,7 +251,7 @@ pub(super) async fn save(
     config: Option<&Path>,
     scope: Scope,
     file: &Path,
-) -> Result<(Contents, Vec<String>), Failure> {
+) -> Result<(Contents, Vec<Omission>), Failure> {
     let member = config.map(Config::read).transpose()?;
     let source = member.as_ref().map_or(running, |member| {
         Source::Directory(
@@ -223,36 +263,14 @@ pub(super) async fn save(
     let saved =
         backup::save_what_is_left(&source, scope, file, &|done, all| show(&bar, done, all)).await;
     bar.finish_and_clear();
-    let (contents, losses) = saved.map_err(failure)?;
-    let mut left_out = contents.left_out();
-    if let Source::Cluster {
-        cluster, timeout, ..
-    } = source
-        // A hung member has taken up to half of the timeout already.
-        && let Ok(survey) = Survey::take_by(cluster, Deadline::after(timeout / 4)).await
-    {
-        left_out = contents.left_out_of(&survey);
-        if let Some(difference) = survey.difference() {
-            note!(
-                "quorate: the file has the copy of one member, and lacks what only other copies have: {difference}"
-            );
-        }
-    }
-    name_left_out(scope, &left_out);
+    let saved = saved.map_err(failure)?;
     if member.is_some() {
-        note!("quorate: writes that reached only other members are not in the file either");
+        note!("quorate: writes that reached only other members are not in the file");
     }
-    if !losses.is_empty() {
-        note!(
-            "quorate: later writes are applied without the lost ones. So a key may have an older value or return after its \
-             deletion, and a later conditional write may have another result than its client saw"
-        );
+    if scope != Scope::All {
+        note!("quorate: to save key spaces, registers and the feed too, use quorate backup save");
     }
-    for lost in losses {
-        note!("quorate: the data directory is damaged, so the file lacks {lost}");
-        left_out.push(lost);
-    }
-    Ok((contents, left_out))
+    Ok(saved)
 }
 
 /// The feed cannot be changed, so a restore cannot keep out the messages that only an absent member has. Returns `false`,
@@ -311,6 +329,12 @@ pub(super) async fn restore(
         );
     }
     name_left_out(restored.contents.scope, &restored.contents.left_out());
+    if restored.expired > 0 {
+        note!(
+            "quorate: keys whose time to live has passed: {}",
+            restored.expired
+        );
+    }
     for conflict in &restored.skipped {
         note!("quorate: not restored: {conflict}");
     }

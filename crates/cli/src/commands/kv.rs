@@ -75,8 +75,9 @@ Examples:
   quorate kv snapshot save backup";
 
 const SNAPSHOT_HELP: &str = "\
-A snapshot contains all keys and values at one revision, except keys with a time to live or a lease. A damaged or truncated
-file is refused. A snapshot has no registers and no feed; `quorate backup` saves those too.
+A snapshot contains all keys and values at one revision. A damaged or truncated file is refused. A snapshot has no key spaces,
+registers or feed; `quorate backup` saves those too. If it lacks keys, such as those of AP spaces, `save` writes it, and exits with 1
+unless --without accepts that.
 
 Use `save --config` if a majority of the members has lost its disks, so that the cluster cannot recover. It reads the data
 of one stopped member. Acknowledged writes are missing if they were only on the lost disks.

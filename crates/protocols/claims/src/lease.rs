@@ -143,6 +143,13 @@ impl Claims {
         self.owners.size()
     }
 
+    /// The milliseconds for which a key can still live unless its lease is renewed; `None` for a key without a lease.
+    pub fn left_ms(&self, key: &Bytes) -> Option<u64> {
+        let lease = self.leases.get(self.owners.get(key)?)?;
+        let recorded = lease.deadline_ms.map(|at| at.saturating_sub(self.clock_ms));
+        Some(recorded.unwrap_or(lease.ttl_ms))
+    }
+
     /// The lease to which a key is attached.
     pub fn owner(&self, key: &Bytes) -> Option<LeaseId> {
         self.owners.get(key).copied()

@@ -9,8 +9,8 @@
 //!
 //! # Saving
 //!
-//! `save` first collects the AP writes of all members. If it cannot reach one, it warns that this member's latest writes may be
-//! missing, and the file records that. The file also records the number of keys that were left out for their leases.
+//! `save` first collects the AP writes of all members. A key with a lease is saved with the latest time at which it can expire.
+//! Locks are not saved. Any other acknowledged data that the file lacks is an [`Omission`], and makes [`save`] fail.
 //!
 //! A symbolic link stays, and the file that it leads to is replaced. A named pipe, a device or standard output is written
 //! directly, so after a failure its reader has a truncated backup, which is refused later. A terminal is refused. A file of
@@ -23,10 +23,12 @@
 //!
 //! | data | a restore that replaces |
 //! |---|---|
-//! | keys | deletes or overwrites them, including those with a time to live or a lease, which no file has |
+//! | keys | deletes or overwrites them |
 //! | registers and the feed | leaves those that differ as they are, and names them |
 //! | a key space that differs, or an AP space while a member cannot be reached | removes the space first, an AP space with its keys |
 //! | a program's state machine | overwrites it, or names and skips it if the members do not run it |
+//!
+//! Keys that had a lease get a new one for their remaining time, and are skipped if none remains.
 //!
 //! The file has the version of each state machine. A member rebuilds that state on a copy and migrates it to the version in
 //! effect, before anything is written. The records that this changes are kept in this machine's memory.
@@ -40,6 +42,7 @@
 mod file;
 mod keys;
 mod mark;
+mod omissions;
 mod records;
 mod restore;
 mod save;
@@ -47,6 +50,7 @@ mod spaces;
 mod target;
 
 pub use file::inspect;
+pub use omissions::Omission;
 pub use records::records_of;
 pub use restore::{Restore, Restored};
 pub use save::{Groups, Source, save, save_what_is_left};
@@ -57,12 +61,11 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use quorate::replica::SalvageError;
-use quorate_client::Backup;
 use quorate_kv::ClientError;
 use quorate_kv::backup::{SnapshotError, Summary};
 use quorate_process::deadline::Deadline;
 
-use crate::{Survey, TRANSACTIONS, printable};
+use crate::printable;
 
 /// The services that a backup file covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +117,7 @@ pub struct Contents {
     pub available_values: u64,
     /// The number of members whose latest writes in available key spaces may be missing, because the backup did not reach them.
     pub unreached: u64,
-    /// The number of keys that were left out because they had a time to live or a lease; `None` if the file does not
+    /// The number of keys with a time to live or a lease that release 0.9 or earlier has left out; `None` if the file does not
     /// record it.
     pub expiring: Option<u64>,
     /// The number of state machines and other kinds of data that a program has added, and that the file has.
@@ -127,28 +130,12 @@ impl Contents {
         let counted = |what: &&str| match self.expiring {
             _ if *what == ADDED && self.added > 0 => format!("other {ADDED}, if there were any"),
             _ if *what != LEASED => (*what).to_owned(),
-            None => format!("{LEASED}, if there were any"),
+            None => format!("{LEASED}, unless release 0.10 or later has saved those keys"),
             Some(0) => "locks".to_owned(),
             Some(1) => "locks, and 1 key with a time to live or a lease".to_owned(),
             Some(keys) => format!("locks, and {keys} keys with a time to live or a lease"),
         };
         self.scope.left_out().iter().map(counted).collect()
-    }
-
-    /// Like [`Contents::left_out`] for a file that was just saved from the cluster of `survey`, with the names that its
-    /// members give to the data that backups leave out.
-    pub fn left_out_of(&self, survey: &Survey) -> Vec<String> {
-        let mut left_out = self.left_out();
-        // A program that serves only the key-value store does not list its data.
-        let mut answering = survey.members.iter().filter(|seen| seen.answer.is_ok());
-        if self.scope == Scope::All && answering.all(|seen| !seen.data().is_empty()) {
-            let named = survey.data_with(Backup::LeftOut).into_keys();
-            let added = named.filter(|name| *name != TRANSACTIONS);
-            // The general remark on added state machines is the last one.
-            left_out.pop();
-            left_out.extend(added.map(|name| printable(name.as_bytes())));
-        }
-        left_out
     }
 }
 
@@ -191,6 +178,10 @@ pub enum Conflict {
     Store(String),
 }
 
+fn describe(omissions: &[Omission]) -> String {
+    Vec::from_iter(omissions.iter().map(Omission::to_string)).join("; ")
+}
+
 fn list(members: &[u32]) -> String {
     let ids = members.iter().map(|id| format!("member {id}"));
     ids.collect::<Vec<_>>().join(", ")
@@ -230,6 +221,9 @@ pub enum BackupError {
     /// The cluster is not saved, because it has only a part of an earlier backup.
     #[error("nothing is saved, because {}", quorate_kv::backup::HALF_RESTORED)]
     HalfRestored,
+    /// The file would lack acknowledged data; [`save_what_is_left`] accepts that.
+    #[error("nothing is saved, because the file would lack {}", describe(.0))]
+    Omissions(Vec<Omission>),
     /// A backup of the key-value store alone would replace this backup of all services.
     #[error("{} is a backup of all services, whose registers and feed would be lost: name another file", .0.display())]
     WouldNarrow(PathBuf),

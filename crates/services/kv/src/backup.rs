@@ -3,12 +3,15 @@
 //! ```text
 //! offset  bytes  all numbers little-endian
 //!      0      8  "quoratkv"
-//!      8      4  version of the format: 1
+//!      8      4  version of the format: 2
 //!     12      8  revision
 //!     20      8  number of keys
 //!     28         the items in the order of their keys, as in the snapshots of members
 //!             4  CRC-32 of everything before
 //! ```
+//!
+//! An item with a lease follows 16 further bytes: 2³² − 1 (4 bytes), 0 (4), and the latest time at which it can expire without a
+//! renewal, in milliseconds since 1970 (8). Version 1 has no such items.
 //!
 //! A [`SnapshotReader`] needs memory for one item, and knows only at the end whether the file is intact: read it to the
 //! end once before using any item.
@@ -17,10 +20,14 @@ mod file;
 
 pub use file::{SnapshotError, SnapshotReader, SnapshotWriter, Summary};
 
-use crate::item::save_item;
+use crate::item::{Head, save_item};
+use crate::spaces::now_ms;
 use crate::state::Map;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use std::io::Write;
+
+/// The bytes of items in one message of a stream, to which the last item may add its own.
+pub(crate) const PART_BYTES: usize = 1 << 20;
 
 /// The key that has the value [`HALF_RESTORED`] from the first write of a restore until after the last one. Sagas wait
 /// meanwhile. The key is among theirs, because a worker may have no right to read any other.
@@ -61,12 +68,26 @@ pub fn write_map<W: Write>(
     revision: u64,
     out: W,
 ) -> Result<(W, Summary), SnapshotError> {
-    let mut writer = SnapshotWriter::new(out, revision, map.keys() as u64)?;
-    let mut bytes = BytesMut::new();
-    for item in map.lasting() {
-        bytes.clear();
-        save_item(&item, &mut bytes);
-        writer.write(&bytes)?;
-    }
+    let mut writer = SnapshotWriter::new(out, revision, map.items.len() as u64)?;
+    parts(map, true).try_for_each(|part| writer.write(&part))?;
     writer.finish()
+}
+
+/// The items of `map` as a file has them, in parts of about [`PART_BYTES`].
+pub(crate) fn parts(map: &Map, with_leased: bool) -> impl Iterator<Item = Bytes> {
+    let (now_ms, mut items) = (now_ms(), map.items());
+    std::iter::from_fn(move || {
+        let mut part = BytesMut::new();
+        while part.len() < PART_BYTES
+            && let Some(item) = items.next()
+        {
+            match map.claims().left_ms(&item.key) {
+                Some(_) if !with_leased => continue,
+                Some(left_ms) => Head::of_expiry(now_ms.saturating_add(left_ms)).save(&mut part),
+                None => {}
+            }
+            save_item(&item, &mut part);
+        }
+        (!part.is_empty()).then(|| part.freeze())
+    })
 }

@@ -65,6 +65,20 @@ impl Head {
         })
     }
 
+    /// The head without key and value that precedes an item with a lease in a backup. `at_ms` counts from 1970.
+    pub(crate) fn of_expiry(at_ms: u64) -> Head {
+        Head {
+            key: u32::MAX as usize,
+            value: 0,
+            revision: at_ms,
+        }
+    }
+
+    /// The inverse of [`Head::of_expiry`].
+    pub(crate) fn expiry_ms(self) -> Option<u64> {
+        (self.key == u32::MAX as usize).then_some(self.revision)
+    }
+
     /// Whether the store takes a key and a value of these lengths.
     pub(crate) fn is_valid(self) -> bool {
         self.key <= KEY_BYTES_MAX && self.value <= VALUE_BYTES_MAX

@@ -86,6 +86,9 @@ pub(crate) const TOKEN: &str = "quorate-highest-token";
 /// The metadata of a snapshot with the number of keys that it leaves out, because they end with a lease.
 pub(crate) const EXPIRING: &str = "quorate-expiring-keys";
 
+/// The header that asks a snapshot to include those keys, and the metadata with their number.
+pub(crate) const LEASED: &str = "quorate-leased-keys";
+
 /// The longest message of the service in either direction: a range at its limit, the last item of which
 /// may be as long as an item can be.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 20;

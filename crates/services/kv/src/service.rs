@@ -10,8 +10,8 @@ mod scan;
 mod spaces;
 mod writes;
 
+use crate::backup::{PART_BYTES, parts};
 use crate::extension::ResponseView;
-use crate::item::{Item, save_item};
 use crate::proto::kv_server::{Kv, KvServer};
 use crate::recent::{Cursor, Ended, Recent, Watched};
 use crate::revisions::Revisions;
@@ -19,8 +19,8 @@ use crate::spaces::Spaces;
 use crate::state::{Command, Map, Query, RANGE_BYTES_MAX, Response as Answer};
 use crate::transaction::{Done, Step};
 use crate::wire::{Invalid, bound};
-use crate::{ANY_MEMBER, EXPIRING, MESSAGE_BYTES_MAX, TOKEN, proto};
-use bytes::{Bytes, BytesMut};
+use crate::{ANY_MEMBER, EXPIRING, LEASED, MESSAGE_BYTES_MAX, TOKEN, proto};
+use bytes::Bytes;
 use leases::Leases;
 pub use pipeline::{Admission, AvailableFilter, PipelineFilter};
 use quorate::RequestError;
@@ -32,7 +32,6 @@ use quorate_client::reason::{NO_ROOM, NOT_HELD, NOT_POSSIBLE};
 use quorate_client::{cluster_id, elsewhere};
 use quorate_intervals::Interval;
 use quorate_process::task;
-use std::iter::Peekable;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -42,9 +41,6 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 /// Changes on their way to a watcher, beside what the connection holds.
 const CHANGES_AHEAD: usize = 16;
-
-/// Bytes of items in a message of a snapshot, to which the last item may add its own.
-const PART_BYTES: usize = 1 << 20;
 
 /// A snapshot or a scan ends if its client reads nothing for this long, because it keeps the items of its revision in memory.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -221,7 +217,7 @@ impl KvService {
                 return elsewhere(why, &self.remaining_member());
             }
             RequestError::NotLeader { leader } => self.address(leader),
-            RequestError::Stopped => String::new(),
+            RequestError::Stopped | RequestError::NotReady(_) => String::new(),
             RequestError::Busy => {
                 let why = self.replica.why_busy();
                 let text = why.map(|why| format!("too many pending requests: {why}"));
@@ -392,12 +388,15 @@ impl Kv for KvService {
         let copied = self.replica.state().await;
         let (map, index) = copied.map_err(|error| self.refusal(error))?;
         let (revision, token) = (map.revision_at(index), map.token_at(index));
-        let expiring = map.claims().owned() as u64;
+        // A client of release 0.9 cannot read the items that have a lease.
+        let with_leased = request.metadata().contains_key(LEASED);
+        let leased = map.claims().owned() as u64;
         let (sender, responses) = mpsc::channel(1);
-        task::spawn_for_request(send_snapshot(map, revision, sender));
+        task::spawn_for_request(send_snapshot(map, revision, with_leased, sender));
         let mut response = Response::new(ReceiverStream::new(responses));
         response.metadata_mut().insert(TOKEN, token.into());
-        response.metadata_mut().insert(EXPIRING, expiring.into());
+        let name = if with_leased { LEASED } else { EXPIRING };
+        response.metadata_mut().insert(name, leased.into());
         Ok(response)
     }
 
@@ -512,14 +511,16 @@ impl Kv for KvService {
 async fn send_snapshot(
     map: Map,
     revision: u64,
+    with_leased: bool,
     responses: mpsc::Sender<Result<proto::SnapshotResponse, Status>>,
 ) {
+    let left_out = if with_leased { 0 } else { map.claims().owned() };
     let head = proto::SnapshotResponse {
         revision,
-        keys: map.keys() as u64,
+        keys: (map.items.len() - left_out) as u64,
         items: Bytes::new(),
     };
-    let parts = Parts(map.lasting().peekable()).map(|items| proto::SnapshotResponse {
+    let parts = parts(&map, with_leased).map(|items| proto::SnapshotResponse {
         items,
         ..proto::SnapshotResponse::default()
     });
@@ -528,24 +529,6 @@ async fn send_snapshot(
         if sent.await.is_err() {
             return; // the client sees that items are missing
         }
-    }
-}
-
-/// Items as bytes, in parts of about [`PART_BYTES`].
-struct Parts<I: Iterator<Item = Item>>(Peekable<I>);
-
-impl<I: Iterator<Item = Item>> Iterator for Parts<I> {
-    type Item = Bytes;
-
-    fn next(&mut self) -> Option<Bytes> {
-        self.0.peek()?;
-        let mut part = BytesMut::new();
-        while part.len() < PART_BYTES
-            && let Some(item) = self.0.next()
-        {
-            save_item(&item, &mut part);
-        }
-        Some(part.freeze())
     }
 }
 

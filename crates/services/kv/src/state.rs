@@ -171,17 +171,6 @@ impl Map {
         &mut self.claims
     }
 
-    /// The number of keys that do not end with a lease.
-    pub(crate) fn keys(&self) -> usize {
-        self.items.len() - self.claims.owned()
-    }
-
-    /// The items of these keys, in their order. Backups have only them: in another cluster nobody would keep the others alive.
-    pub(crate) fn lasting(&self) -> impl Iterator<Item = Item> {
-        self.items()
-            .filter(|item| self.claims.owner(&item.key).is_none())
-    }
-
     /// All items, in the order of their keys.
     pub(crate) fn items(&self) -> impl Iterator<Item = Item> {
         self.items.from(&[])

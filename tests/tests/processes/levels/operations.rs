@@ -303,10 +303,16 @@ async fn backups_have_the_spaces_and_their_siblings() {
     let majority = [1, 2].map(|id| old.client_address(id)).join(",");
     let partial = format!("backup save partial --timeout 120 --endpoints {majority}");
     let (code, _, errors) = run(&old, &partial);
-    assert!(code == 0 && errors.contains("not reached: 1"), "{errors}");
+    assert!(code == 1 && errors.contains("not reached: 1"), "{errors}");
+    let keys = format!("kv snapshot save keys --timeout 120 --endpoints {majority}");
+    let (code, _, errors) = run(&old, &keys);
+    assert!(code == 1 && errors.contains("'ap-spaces'"), "{errors}");
     old.all_links().cut(false);
     eventually("a backup reaches all members", || async {
-        let saved = done(&old, "backup save running --json");
+        let saved = done(
+            &old,
+            "backup save running --json --without absent-members --without transactions",
+        );
         let saved: Value = serde_json::from_str(&saved).unwrap();
         (saved["unreached_members"] == 0).then(|| assert_eq!(saved["available_values"], 2))
     })

@@ -91,7 +91,7 @@ pub(super) async fn exceeded(client: &Client, key: Option<String>) -> Failure {
 }
 
 /// The key spaces, or none if no member reports them in time.
-pub(super) async fn known_spaces(client: &Client) -> Vec<Space> {
+async fn known_spaces(client: &Client) -> Vec<Space> {
     let spaces = timeout(NOTE_TIMEOUT, client.spaces()).await;
     spaces.ok().and_then(Result::ok).unwrap_or_default()
 }

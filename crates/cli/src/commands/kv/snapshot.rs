@@ -11,13 +11,13 @@ use quorate_tool_support::{Failure, Outcome};
 
 use super::Readers;
 use super::print::Printer;
-use crate::commands::backup::{inspect, restore, save};
+use crate::commands::backup::{Accepted, inspect, restore, save};
 
 /// The subcommands of `quorate kv snapshot`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Snapshot {
-    /// Save all keys and values, as they are at one moment, in a file. Keys with a time to live or a lease are left out, and
-    /// so are registers and the feed: see `quorate backup`.
+    /// Save all keys and values, as they are at one moment, in a file. Registers and the feed are left out: see
+    /// `quorate backup`.
     Save {
         /// The backup file; an existing one is replaced once the new one is complete. `-` is standard output.
         file: PathBuf,
@@ -26,6 +26,8 @@ pub(super) enum Snapshot {
         /// Read the data directory of the stopped member that has this configuration, without any cluster.
         #[arg(long, value_name = "CONFIG", conflicts_with = "any_member")]
         config: Option<PathBuf>,
+        #[command(flatten)]
+        accepted: Accepted,
     },
     /// Write all keys and values of a file into a running cluster.
     Restore {
@@ -55,24 +57,21 @@ impl Snapshot {
                 file,
                 readers,
                 config,
+                accepted,
             } => {
                 let running = Source::Cluster {
                     cluster,
                     store: &readers.of(client),
                     timeout,
                 };
-                let (saved, _) =
+                let (saved, omissions) =
                     save(running, config.as_deref(), Scope::KeyValueStore, &file).await?;
-                if config.is_some() || !super::levels::known_spaces(client).await.is_empty() {
-                    note!(
-                        "quorate: key spaces and the keys of AP spaces are saved only by quorate backup save"
-                    );
-                }
                 if is_standard_output(&file) {
                     note!("quorate: saved; keys: {}", saved.store.keys);
-                    return Ok(Outcome::Holds);
+                } else {
+                    printer.snapshot("saved", &file, saved.store)?;
                 }
-                printer.snapshot("saved", &file, saved.store)
+                Ok(accepted.judge(&omissions))
             }
             Snapshot::Restore { file, replace } => {
                 match restore(

@@ -16,7 +16,7 @@
 //! of kind 6 has no name and no value, and stands for a member that was not reached for those keys. One of kind 7
 //! is a record of the data that a program has added under that name; the records of one name follow each other.
 //!
-//! The number of keys that were left out for their leases is an entry of kind 3 before the one with the tokens, with the
+//! The number of keys that a member of release 0.9 or earlier has left out for their leases is an entry of kind 3 before the one with the tokens, with the
 //! highest bit set.
 //! Likewise, an entry of kind 3 with the two highest bits set has the version of the state whose records follow.
 

@@ -1,14 +1,17 @@
 //! Restoring the key-value store: the file and the store are compared key by key, and the differences are written.
 
 use quorate_process::task::SpawnBoxed;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use quorate_kv::backup::{RESTORING, SnapshotError};
 use quorate_kv::client::key_after;
 use quorate_kv::{Client, Expected, Item};
+use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 
 use super::file::{StoreReader, open, unreadable};
@@ -26,10 +29,17 @@ pub(super) async fn check(client: &Client, path: &Path) -> Result<(), BackupErro
     Ok(())
 }
 
-/// Sets every key of the file again, which detaches it from a lease that it has got since the backup.
-pub(super) async fn rewrite(client: &Client, path: &Path) -> Result<(), BackupError> {
+/// Sets every key of the file again that had no lease, which detaches it from one that it has got since the backup.
+async fn rewrite(client: &Client, path: &Path) -> Result<(), BackupError> {
     let mut file = open(path)?.into_store().map_err(unreadable(path))?;
-    let items = std::iter::from_fn(|| next_saved(&mut file).map_err(unreadable(path)).transpose());
+    let items = std::iter::from_fn(|| {
+        loop {
+            match next_saved(&mut file).map_err(unreadable(path)) {
+                Ok(Some(_)) if file.expiry_ms().is_some() => {}
+                next => return next.transpose(),
+            }
+        }
+    });
     let put = |item| carry_out(client.clone(), Step::Overwrite(item), true);
     stream::iter(items)
         .try_for_each_concurrent(REQUESTS_AHEAD, put)
@@ -44,24 +54,58 @@ fn next_saved(file: &mut StoreReader) -> Result<Option<Item>, SnapshotError> {
     }
 }
 
-/// Makes the store match the file, and returns the numbers of keys that were written and deleted.
+/// The numbers of keys by what a restore has done with them.
+#[derive(Default)]
+pub(super) struct Counts {
+    pub(super) written: u64,
+    pub(super) deleted: u64,
+    pub(super) expired: u64,
+}
+
+/// Makes the store match the file.
 pub(super) async fn restore(
     client: &Client,
     path: &Path,
     replace: bool,
     report: impl Fn(u64),
-) -> Result<(u64, u64), BackupError> {
+) -> Result<Counts, BackupError> {
     let mut merge = Merge::new(client, path, replace)?;
     let mut writes = JoinSet::new();
-    let (mut written, mut deleted) = (0, 0);
+    // Keys that have shared a lease have the same expiry, and so share one again.
+    let mut leases = BTreeMap::<u64, Arc<OnceCell<Client>>>::new();
+    let (mut counts, mut lasting, mut has_kept) = (Counts::default(), 0, false);
     while let Some(step) = merge.next().await? {
         report(merge.read);
+        // Only a deletion leaves the file's last item for a later step.
+        let is_saved = !matches!(step, Step::Delete(_));
+        let expiry_ms = merge.file.expiry_ms().filter(|_| is_saved);
+        let is_expired = expiry_ms.is_some_and(|at_ms| time_until(at_ms).is_zero());
+        lasting += u64::from(is_saved && expiry_ms.is_none());
+        counts.expired += u64::from(is_expired);
+        let step = match step {
+            Step::Create(_) if is_expired => continue,
+            Step::Keep(item) | Step::Overwrite(item) if is_expired && replace => {
+                Step::Delete(item.key)
+            }
+            Step::Keep(item) if expiry_ms.is_some() && replace => Step::Overwrite(item),
+            step => step,
+        };
         match step {
-            Step::Keep => continue,
-            Step::Create(_) | Step::Overwrite(_) => written += 1,
-            Step::Delete(_) => deleted += 1,
+            Step::Keep(_) => {
+                has_kept = true;
+                continue;
+            }
+            Step::Create(_) | Step::Overwrite(_) => counts.written += 1,
+            Step::Delete(_) => counts.deleted += 1,
         }
-        writes.spawn_boxed(carry_out(client.clone(), step, replace));
+        let client = client.clone();
+        match expiry_ms.filter(|_| !is_expired) {
+            Some(at_ms) => {
+                let lease = leases.entry(at_ms).or_default().clone();
+                writes.spawn_boxed(carry_out_until(at_ms, lease, client, step, replace));
+            }
+            None => drop(writes.spawn_boxed(carry_out(client, step, replace))),
+        }
         if writes.len() >= REQUESTS_AHEAD
             && let Some(write) = writes.join_next().await
         {
@@ -71,7 +115,40 @@ pub(super) async fn restore(
     while let Some(write) = writes.join_next().await {
         finished(write)?;
     }
-    Ok((written, deleted))
+    if has_kept {
+        // A key that was kept for its value may have a lease now. Otherwise the mark is one more key without a lease.
+        let stored = client.snapshot().await.map_err(BackupError::Incomplete)?;
+        if stored.keys.saturating_sub(stored.leased) <= lasting {
+            rewrite(client, path).await?;
+        }
+    }
+    Ok(counts)
+}
+
+/// The time from now until `at_ms` milliseconds after 1970.
+fn time_until(at_ms: u64) -> Duration {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    Duration::from_millis(at_ms).saturating_sub(now)
+}
+
+/// Carries out `step` under a lease that ends at `at_ms`. The first step that needs the lease opens it.
+async fn carry_out_until(
+    at_ms: u64,
+    lease: Arc<OnceCell<Client>>,
+    client: Client,
+    step: Step,
+    replace: bool,
+) -> Result<(), BackupError> {
+    let leased = lease.get_or_try_init(|| client.ending_after(time_until(at_ms)));
+    let leased = leased.await.map_err(BackupError::Incomplete)?.clone();
+    match (carry_out(leased, step.clone(), replace).await, step) {
+        // The lease has ended during the restore, so the key is treated as expired.
+        (Err(BackupError::Incomplete(_)), step) if time_until(at_ms).is_zero() => match step {
+            Step::Overwrite(item) => carry_out(client, Step::Delete(item.key), replace).await,
+            _ => Ok(()),
+        },
+        (result, _) => result,
+    }
 }
 
 /// No write is aborted, so a task fails only by a panic.
@@ -83,7 +160,7 @@ async fn carry_out(client: Client, step: Step, replace: bool) -> Result<(), Back
     let written_meanwhile = |key| Err(BackupError::WrittenMeanwhile(Conflict::Key(key)));
     let incomplete = BackupError::Incomplete;
     match step {
-        Step::Keep => Ok(()),
+        Step::Keep(_) => Ok(()),
         Step::Delete(key) | Step::Overwrite(Item { key, .. }) if !replace => written_meanwhile(key),
         Step::Delete(key) => client.delete(key).await.map(drop).map_err(incomplete),
         Step::Create(Item { key, value, .. }) if !replace => {
@@ -103,7 +180,7 @@ async fn carry_out(client: Client, step: Step, replace: bool) -> Result<(), Back
 /// The action that makes one key of the store match the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
-    Keep,
+    Keep(Item),
     Create(Item),
     Overwrite(Item),
     Delete(Bytes),
@@ -115,7 +192,7 @@ impl Step {
         match (saved.take(), stored.take()) {
             (None, None) => None,
             (Some(new), Some(old)) if new.key == old.key => Some(match new.value == old.value {
-                true => Step::Keep,
+                true => Step::Keep(new),
                 false => Step::Overwrite(new),
             }),
             (Some(new), old) if old.as_ref().is_none_or(|old| new.key < old.key) => {
@@ -230,13 +307,16 @@ mod tests {
             [
                 Step::Delete("a".into()),
                 create("b=2"),
-                Step::Keep,
+                Step::Keep(item("c=3")),
                 Step::Delete("d".into()),
                 Step::Overwrite(item("e=5")),
                 Step::Delete("f".into()),
             ]
         );
-        assert_eq!(steps("a=1 b=2", "a=1"), [Step::Keep, create("b=2")]);
+        assert_eq!(
+            steps("a=1 b=2", "a=1"),
+            [Step::Keep(item("a=1")), create("b=2")]
+        );
         assert_eq!(steps("", ""), []);
     }
 }

@@ -41,6 +41,8 @@ pub struct Restored {
     pub written: u64,
     /// The number of keys that were deleted because they are not in the file.
     pub deleted: u64,
+    /// The number of the file's keys that were skipped because their time to live has passed.
+    pub expired: u64,
     /// Data of the file that [`Restore::replace`] could not restore.
     pub skipped: Vec<Conflict>,
     /// The state machines whose version the file does not record, each with the version in effect, unless that is the first.
@@ -137,14 +139,7 @@ impl<'r> Restore<'r> {
         let differing = differing.into_iter().map(|(space, _)| space);
         spaces.remove(differing.collect()).await?;
         let report = |done| report(done, contents.store.keys);
-        let (written, deleted) = keys::restore(self.store, path, self.replace, report).await?;
-        if written < contents.store.keys {
-            // A key that was kept for its value may end with a lease. Snapshots count only the others, and the mark.
-            let lasting = self.store.snapshot().await;
-            if lasting.map_err(BackupError::Incomplete)?.keys <= contents.store.keys {
-                keys::rewrite(self.store, path).await?;
-            }
-        }
+        let keys = keys::restore(self.store, path, self.replace, report).await?;
         skipped.extend(spaces.restore().await?);
         if let Some((registers, feed)) = &others {
             let differing = propose(registers, path).await?;
@@ -158,8 +153,9 @@ impl<'r> Restore<'r> {
         mark.remove().await?;
         Ok(Restored {
             contents,
-            written,
-            deleted,
+            written: keys.written,
+            deleted: keys.deleted,
+            expired: keys.expired,
             skipped,
             assumed_versions: records.assumed_versions,
         })

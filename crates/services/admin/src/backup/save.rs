@@ -10,10 +10,12 @@ use quorate::replica::SalvageError;
 use quorate_kv::backup::{RESTORING, is_restore_mark};
 use quorate_kv::backup::{SnapshotError, SnapshotWriter, Summary, write_map};
 use quorate_kv::client::Snapshot;
-use quorate_kv::spaces::{self, Gossip};
+use quorate_kv::spaces::{self, Gossip, Space};
 use quorate_kv::{Client, ClientOptions, Map, Protocol};
+use quorate_process::deadline::Deadline;
 
 use super::file::{self, BUFFER_BYTES, Entry, Writer};
+use super::omissions::{self, Omission};
 use super::target::{Target, is_standard_output};
 use super::{BackupError, Contents, Report, Scope, connect, records, survey};
 use crate::{Cluster, Survey};
@@ -69,8 +71,8 @@ pub enum Source<'s> {
 ///
 /// # Errors
 ///
-/// See [`BackupError`]. An existing file is unchanged after an error. A directory that has lost data to damage is an error here;
-/// [`save_what_is_left`] accepts it.
+/// See [`BackupError`]. An existing file is unchanged after an error. Acknowledged data that the file would lack is an error
+/// here; [`save_what_is_left`] accepts that.
 pub async fn save(
     source: &Source<'_>,
     scope: Scope,
@@ -80,7 +82,7 @@ pub async fn save(
     Ok(write_file(source, scope, path, report, false).await?.0)
 }
 
-/// Like [`save`], but saves the rest of a directory that has lost data to damage, and also returns what is lost.
+/// Like [`save`], but also writes a file that lacks acknowledged data, and returns what it lacks.
 ///
 /// # Errors
 ///
@@ -90,7 +92,7 @@ pub async fn save_what_is_left(
     scope: Scope,
     path: &Path,
     report: Report<'_>,
-) -> Result<(Contents, Vec<String>), BackupError> {
+) -> Result<(Contents, Vec<Omission>), BackupError> {
     write_file(source, scope, path, report, true).await
 }
 
@@ -99,8 +101,8 @@ async fn write_file(
     scope: Scope,
     path: &Path,
     report: Report<'_>,
-    accepts_losses: bool,
-) -> Result<(Contents, Vec<String>), BackupError> {
+    accepts_omissions: bool,
+) -> Result<(Contents, Vec<Omission>), BackupError> {
     let has_all = || path.is_file() && file::open(path).is_ok_and(|old| old.scope == Scope::All);
     if scope != Scope::All && !is_standard_output(path) && has_all() {
         return Err(BackupError::WouldNarrow(path.to_owned()));
@@ -133,8 +135,7 @@ async fn write_file(
         }
         let (store, token) = source.store().await?;
         source.salvage_spaces(&store, write)?;
-        let expiring = store.expiring().map(Entry::Expiring);
-        for entry in expiring.into_iter().chain([Entry::Token(token)]) {
+        for entry in [Entry::Expiring(store.expiring()), Entry::Token(token)] {
             writer.write(&entry).map_err(unwritten())?;
         }
         writer.finish().map_err(unwritten())?;
@@ -142,18 +143,10 @@ async fn write_file(
     } else {
         (source.store().await?.0, 0)
     };
-    let expiring = store.expiring();
+    let (expiring, known_spaces) = (Some(store.expiring()), store.spaces());
     let store = store.write(&mut out, &target.path, report).await?;
     out.flush().map_err(unwritten())?;
     drop(out);
-    let losses = match source {
-        Opened::Directory(stopped, _) => stopped.losses(),
-        Opened::Cluster { .. } => Vec::new(),
-    };
-    if !accepts_losses && !losses.is_empty() {
-        return Err(SalvageError::Incomplete(losses.join("; ")).into());
-    }
-    target.finish()?;
     let contents = Contents {
         scope,
         store,
@@ -166,7 +159,12 @@ async fn write_file(
         expiring,
         added,
     };
-    Ok((contents, losses))
+    let omissions = source.omissions(&contents, known_spaces).await?;
+    if !accepts_omissions && !omissions.is_empty() {
+        return Err(BackupError::Omissions(omissions));
+    }
+    target.finish()?;
+    Ok((contents, omissions))
 }
 
 /// A [`Source`] whose members were asked, or whose directory is open.
@@ -178,7 +176,7 @@ enum Opened<'s> {
         /// Taken once, so that a hung member delays only one step. Empty if only the key-value store is saved.
         survey: Survey,
     },
-    Directory(StoppedMember, Groups),
+    Directory(StoppedMember, &'s Path, Groups),
 }
 
 impl<'s> Source<'s> {
@@ -213,7 +211,7 @@ impl<'s> Source<'s> {
             }
             Source::Directory(data, groups) if data.is_dir() => {
                 let stopped = StoppedMember::open(data).map_err(SalvageError::from);
-                Ok(Opened::Directory(stopped?, groups))
+                Ok(Opened::Directory(stopped?, data, groups))
             }
             Source::Directory(data, groups) => Err(SalvageError::Nothing {
                 data: data.to_owned(),
@@ -264,7 +262,7 @@ impl Opened<'_> {
                 }
                 Ok(())
             }
-            Opened::Directory(ref stopped, groups) => {
+            Opened::Directory(ref stopped, _, groups) => {
                 salvage_entries(stopped, groups)?.try_for_each(&mut write)
             }
         }
@@ -276,7 +274,7 @@ impl Opened<'_> {
         store: &Store,
         mut write: impl FnMut(Entry) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
-        let (Opened::Directory(stopped, groups), Store::Salvaged(map, _)) = (self, store) else {
+        let (Opened::Directory(stopped, _, groups), Store::Salvaged(map, _)) = (self, store) else {
             return Ok(());
         };
         let spaces = map.spaces();
@@ -293,6 +291,51 @@ impl Opened<'_> {
         values.into_iter().map(Entry::Value).try_for_each(write)
     }
 
+    /// The acknowledged data that a file with these `contents` lacks. `spaces` are those of a stopped member.
+    async fn omissions(
+        &self,
+        contents: &Contents,
+        mut spaces: Vec<Space>,
+    ) -> Result<Vec<Omission>, BackupError> {
+        let mut found = Vec::from_iter(omissions::of_leases(contents));
+        match (self, contents.scope) {
+            (
+                Opened::Cluster {
+                    cluster,
+                    timeout,
+                    survey,
+                    ..
+                },
+                Scope::All,
+            ) => {
+                found.extend(omissions::of_copies(survey));
+                found.extend(omissions::of_services(contents, survey, cluster, *timeout).await?);
+            }
+            (
+                Opened::Cluster {
+                    cluster,
+                    store,
+                    timeout,
+                    ..
+                },
+                Scope::KeyValueStore,
+            ) => {
+                let survey = Survey::take_by(cluster, Deadline::after(*timeout / 4)).await?;
+                found.extend(omissions::of_copies(&survey));
+                spaces = store.spaces().await?;
+            }
+            (Opened::Directory(stopped, data, groups), scope) => {
+                found.extend(omissions::of_damage(stopped));
+                if scope == Scope::All {
+                    let saved = [groups.store, groups.registers, groups.feed];
+                    found.extend(omissions::of_directory(stopped, data, &saved));
+                }
+            }
+        }
+        found.extend(omissions::of_spaces(&spaces).filter(|_| contents.scope != Scope::All));
+        Ok(found)
+    }
+
     /// The key-value store at one revision, and an upper bound on its fencing tokens.
     async fn store(&self) -> Result<(Store, u64), BackupError> {
         match *self {
@@ -305,7 +348,7 @@ impl Opened<'_> {
                 let token = snapshot.token;
                 Ok((Store::Streamed(Box::new(snapshot)), token))
             }
-            Opened::Directory(ref stopped, groups) => {
+            Opened::Directory(ref stopped, _, groups) => {
                 let (map, index) = Protocol::salvage(stopped, groups.store)?;
                 let (revision, token) = (map.revision_at(index), map.token_at(index));
                 Ok((Store::Salvaged(Box::new(map), revision), token))
@@ -321,11 +364,19 @@ enum Store {
 }
 
 impl Store {
-    /// The number of keys that are not saved, because they end with a lease.
-    fn expiring(&self) -> Option<u64> {
+    /// The number of keys with a lease that the member has left out.
+    fn expiring(&self) -> u64 {
         match self {
-            Store::Streamed(snapshot) => Some(snapshot.expiring),
-            Store::Salvaged(map, _) => Some(map.claims().owned() as u64),
+            Store::Streamed(snapshot) => snapshot.expiring,
+            Store::Salvaged(..) => 0,
+        }
+    }
+
+    /// The key spaces of a stopped member.
+    fn spaces(&self) -> Vec<Space> {
+        match self {
+            Store::Streamed(_) => Vec::new(),
+            Store::Salvaged(map, _) => map.spaces(),
         }
     }
 

@@ -5,7 +5,7 @@ use bytes::{Buf, BufMut, Bytes};
 use std::io::{self, Read, Write};
 
 const MAGIC: &[u8; 8] = b"quoratkv";
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 const HEADER_BYTES: usize = 28;
 
 /// Revision, number of items, length and checksum of a snapshot file.
@@ -34,7 +34,7 @@ pub enum SnapshotError {
     Foreign,
     /// The file has an unknown format version, from a later release.
     #[error(
-        "a snapshot of format version {0}, and this release reads version {VERSION}: use a later release"
+        "a snapshot of format version {0}, and this release reads up to version {VERSION}: use a later release"
     )]
     Version(u32),
     /// The end of the file is missing.
@@ -117,7 +117,11 @@ impl<W: Write> SnapshotWriter<W> {
     pub fn write(&mut self, items: &[u8]) -> Result<(), SnapshotError> {
         let mut rest = items;
         while !rest.is_empty() {
-            let head = Head::load(&mut rest).filter(|head| head.is_valid());
+            let mut head = Head::load(&mut rest);
+            if head.and_then(Head::expiry_ms).is_some() {
+                head = Head::load(&mut rest);
+            }
+            let head = head.filter(|head| head.is_valid());
             let length = head.map(Head::rest).filter(|length| *length <= rest.len());
             rest.advance(length.ok_or(SnapshotError::Damaged(NO_ITEM))?);
             self.found += 1;
@@ -162,6 +166,8 @@ pub struct SnapshotReader<R: Read> {
     found: u64,
     /// The key of the last item.
     last: Option<Bytes>,
+    /// The time at which the last item expires.
+    expiry_ms: Option<u64>,
     /// Once the end has been read, and is as it should be.
     summary: Option<Summary>,
 }
@@ -184,7 +190,7 @@ impl<R: Read> SnapshotReader<R> {
         header.advance(MAGIC.len());
         let cut = |_| SnapshotError::Damaged("its header is truncated");
         match header.try_get_u32_le().map_err(cut)? {
-            VERSION => {}
+            1..=VERSION => {}
             version => return Err(SnapshotError::Version(version)),
         }
         Ok(SnapshotReader {
@@ -193,6 +199,7 @@ impl<R: Read> SnapshotReader<R> {
             keys: header.try_get_u64_le().map_err(cut)?,
             found: 0,
             last: None,
+            expiry_ms: None,
             summary: None,
         })
     }
@@ -224,9 +231,12 @@ impl<R: Read> SnapshotReader<R> {
             self.summary = Some(self.end()?);
             return Ok(None);
         }
-        let mut head = [0; Head::BYTES];
-        self.read(&mut head)?;
-        let head = Head::load(&mut &head[..]).filter(|head| head.is_valid());
+        let mut head = self.head()?;
+        self.expiry_ms = head.and_then(Head::expiry_ms);
+        if self.expiry_ms.is_some() {
+            head = self.head()?;
+        }
+        let head = head.filter(|head| head.is_valid());
         let head = head.ok_or(SnapshotError::Damaged(NO_ITEM))?;
         let mut both = vec![0; head.rest()];
         self.read(&mut both)?;
@@ -237,6 +247,18 @@ impl<R: Read> SnapshotReader<R> {
         self.last = Some(item.key.clone());
         self.found += 1;
         Ok(Some(item))
+    }
+
+    /// The latest time at which the last item could have expired with its lease, in milliseconds since 1970. `None` if it has no
+    /// lease.
+    pub fn expiry_ms(&self) -> Option<u64> {
+        self.expiry_ms
+    }
+
+    fn head(&mut self) -> Result<Option<Head>, SnapshotError> {
+        let mut head = [0; Head::BYTES];
+        self.read(&mut head)?;
+        Ok(Head::load(&mut &head[..]))
     }
 
     fn end(&mut self) -> Result<Summary, SnapshotError> {
@@ -351,6 +373,26 @@ mod tests {
     }
 
     #[test]
+    fn an_expiry_belongs_to_the_next_item() {
+        let keys = ["a", "b"].map(|key| (key.into(), Vec::new()));
+        let mut bytes = BytesMut::new();
+        Head::of_expiry(7).save(&mut bytes);
+        let writer = || SnapshotWriter::new(Vec::new(), 1, 2).unwrap();
+        assert!(writer().write(&bytes).is_err());
+        for item in items(&keys.into()) {
+            save_item(&item, &mut bytes);
+        }
+        let mut writer = writer();
+        writer.write(&bytes).unwrap();
+        let file = writer.finish().unwrap().0;
+        let mut reader = SnapshotReader::new(&file[..]).unwrap();
+        for expiry_ms in [Some(7), None] {
+            reader.next_item().unwrap().unwrap();
+            assert_eq!(reader.expiry_ms(), expiry_ms);
+        }
+    }
+
+    #[test]
     fn errors_say_what_is_wrong() {
         let file = three();
         let refused = |bytes: &[u8]| read(bytes).unwrap_err().to_string();
@@ -360,7 +402,7 @@ mod tests {
         );
         assert_eq!(refused(b"PK"), "not a snapshot of the key-value store");
         let mut later = file;
-        later[8] = 2;
+        later[8] = 3;
         assert!(refused(&later).contains("use a later release"));
     }
 

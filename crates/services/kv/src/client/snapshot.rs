@@ -1,10 +1,11 @@
 //! Reads all items of the store as of one revision.
 
 use super::{Client, ClientError, STOPPED, Stub, lost, read_request};
-use crate::{EXPIRING, TOKEN, proto};
+use crate::{EXPIRING, LEASED, TOKEN, proto};
 use bytes::Bytes;
 use quorate_process::task::Boxed;
 use tonic::Streaming;
+use tonic::metadata::MetadataValue;
 
 impl Client {
     /// All items as of one revision, which reflects every write that was answered before this call.
@@ -20,7 +21,9 @@ impl Client {
         Box::pin(async move {
             let attempt_timeout = self.inner.options.attempt_timeout;
             let open = |mut stub: Stub| {
-                let request = read_request(proto::SnapshotRequest {}, self.any_member);
+                let mut request = read_request(proto::SnapshotRequest {}, self.any_member);
+                let yes = MetadataValue::from_static("yes");
+                request.metadata_mut().insert(LEASED, yes);
                 async move {
                     let opened = stub.snapshot(request).await?;
                     let number = |name| {
@@ -32,7 +35,7 @@ impl Client {
                             .parse::<u64>()
                             .ok()
                     };
-                    let numbers = [TOKEN, EXPIRING].map(number);
+                    let numbers = [TOKEN, LEASED, EXPIRING].map(number);
                     Ok(opened.map(|parts| (parts, numbers)))
                 }
             };
@@ -40,13 +43,14 @@ impl Client {
                 .readers()
                 .call(self.deadline(), attempt_timeout, open)
                 .await;
-            let (mut parts, [token, expiring]) = opened?;
+            let (mut parts, [token, leased, expiring]) = opened?;
             let head = parts.message().await.map_err(|status| lost(&status))?;
             let head = head.ok_or_else(|| ClientError::Ended(STOPPED.to_owned()))?;
             Ok(Snapshot {
                 revision: head.revision,
                 token: token.unwrap_or(head.revision),
                 keys: head.keys,
+                leased: leased.unwrap_or(0),
                 expiring: expiring.unwrap_or(0),
                 parts,
             })
@@ -62,7 +66,9 @@ pub struct Snapshot {
     pub token: u64,
     /// The number of items.
     pub keys: u64,
-    /// The number of keys that are left out because they end with a lease.
+    /// The number of those items that end with a lease.
+    pub leased: u64,
+    /// The number of keys with a lease that are left out, because the member has release 0.9.
     pub expiring: u64,
     parts: Streaming<proto::SnapshotResponse>,
 }

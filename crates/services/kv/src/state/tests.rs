@@ -150,7 +150,8 @@ fn keys_end_with_their_lease_unless_they_were_set_again() {
     map.apply(Index(3), &on(lease, put("a")));
     map.apply(Index(4), &on(lease, put("b")));
     map.apply(Index(5), &put("b"));
-    assert!(map.lasting().map(|item| item.key).eq([bytes("b")]));
+    let left_ms = ["a", "b"].map(|key| map.claims().left_ms(&bytes(key)));
+    assert_eq!(left_ms, [Some(1000), None]);
     let close = quorate_claims::Command::Close { lease: LeaseId(2) };
     map.apply(Index(6), &Command::Claim(close));
     assert!(map.items().map(|item| item.key).eq([bytes("b")]));

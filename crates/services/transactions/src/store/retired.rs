@@ -1,13 +1,17 @@
 //! The store of a member that takes no part in transactions any more, because damage has hit their records.
 //!
-//! No other member has its keys, so it stays readable.
+//! No other member has its keys, so it stays readable. The store of a stopped member can be examined too.
 
-use super::{EmbeddedStore, Store, StoreError, decode};
+use super::state::State;
+use super::{CHECKPOINT, EmbeddedStore, Store, StoreError, decode, restore};
 use bytes::Bytes;
+use fjall::Keyspace;
 use parking_lot::Mutex;
 use quorate::protocol::machine::Piece;
-use quorate::protocol::storage::ReadError;
+use quorate::protocol::storage::lsm::{self, keyspace_options};
+use quorate::protocol::storage::{ReadError, RecordLog};
 use quorate::{GroupId, Node};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 
@@ -60,6 +64,37 @@ impl RetiredStore {
             is_complete: !node.has_lost(group),
             _files: Mutex::new(files),
         }))
+    }
+}
+
+impl Store {
+    /// Whether a stopped member with the directory `data` has keys or transactions in doubt in its store, or cannot read it.
+    #[doc(hidden)]
+    pub fn may_have_saved_keys(data: &Path, log: &RecordLog, group: GroupId) -> bool {
+        let load = |_, [files, own]: [Keyspace; 2]| -> Result<bool, StoreError> {
+            let mut state = State::new(files);
+            let checkpoint = own.get(CHECKPOINT)?.map(|it| Bytes::copy_from_slice(&it));
+            let done = checkpoint.map_or(Some(0), |bytes| restore(bytes, &mut state));
+            let done = done.ok_or(StoreError::Checkpoint)?;
+            log.replay_batches(group, &mut |batch, record| {
+                if batch > done {
+                    state.fold(decode(record)?);
+                }
+                Ok(())
+            })?;
+            for item in state.files.iter() {
+                if !state.recent.contains_key(&item.key()?[..]) {
+                    return Ok(true);
+                }
+            }
+            Ok(!state.prepared.is_empty() || state.recent.values().any(Option::is_some))
+        };
+        let dir = data.join(format!("store-{}", group.0));
+        let keyspaces: [lsm::Named<'_>; 2] =
+            [("values", keyspace_options), ("own", keyspace_options)];
+        let configure: lsm::Configure<'_> = &|builder| builder.worker_threads(1);
+        log.is_damaged(group)
+            || (dir.exists() && lsm::open(&dir, configure, keyspaces, load).unwrap_or(true))
     }
 }
 

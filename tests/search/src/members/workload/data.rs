@@ -23,7 +23,7 @@ const LOCK: &str = "held";
 /// The lock outlasts all faults.
 const LOCK_TTL: Duration = Duration::from_secs(120);
 
-const KEY_TTL: Duration = Duration::from_secs(24 * 3600);
+const KEY_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The states of a saga before and after the participant has released it.
 const HALF_DONE: &str = "half done";
@@ -335,10 +335,9 @@ impl Workload {
 
 /// The expected contents of backups.
 impl Workload {
-    /// The data that a backup must contain if it is saved now. Backups omit expiring keys and locks.
+    /// The data that a backup must contain if it is saved now. Backups omit locks.
     pub(in crate::members) fn saved(&self) -> Ledger {
         let mut saved = self.records().ledger.clone();
-        saved.forget(Data::ExpiringKeys);
         saved.forget(Data::Locks);
         saved
     }
