@@ -123,6 +123,7 @@ pub(crate) fn transactions() -> Policy {
         .route(path("Outcome"), Rule::by_check(outcome))
         .route(path("Get"), Rule::by_message(get))
         .route(path("List"), Rule::by_message(list))
+        .route(path("Scan"), Rule::by_message(list))
         .route(format!("/{contradictions}/Clear"), Right::Admin)
         .route(path("Status"), Right::Listed)
         .route(path("HandOver"), Right::Admin)

@@ -88,13 +88,13 @@ enum Request {
         #[command(flatten)]
         how: How,
     },
-    /// Print the last committed value of a key.
+    /// Print the last committed value of a key. Fails if it depends on a transaction that stays in doubt.
     Get {
         /// The key, as MEMBER/KEY.
         #[arg(value_name = "MEMBER/KEY", value_parser = parse_account)]
         account: Account,
     },
-    /// Print all keys of a member, in order.
+    /// Print all keys of a member at one moment, in order. If some stay in doubt, print the others and fail.
     List {
         /// The member.
         member: u32,

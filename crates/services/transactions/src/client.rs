@@ -260,11 +260,11 @@ impl Client {
         }
     }
 
-    /// The last committed value of `key` at `member`.
+    /// The value of `key` at `member`, including every transaction that was reported as committed before this call.
     ///
     /// # Errors
     ///
-    /// If the member does not answer in time, or the key is invalid.
+    /// If the member does not answer in time, the key stays in doubt for that long, or the key is invalid.
     pub async fn get(
         &self,
         member: NodeId,
@@ -283,28 +283,81 @@ impl Client {
         })
     }
 
-    /// All keys and values of `member`, fetched page by page.
+    /// All keys and values of `member` at one moment, including every transaction that was reported as committed before this
+    /// call.
     ///
     /// # Errors
     ///
-    /// If the member does not answer in time.
+    /// If the member does not answer in time, or a key stays in doubt for that long.
     pub async fn list(&self, member: NodeId) -> Result<Vec<(Bytes, Bytes)>, ClientError> {
         let (all, end) = self.list_readable(member).await;
         end.map(|()| all)
     }
 
     /// Like [`Client::list`], and also returns the keys that were read before an error. A damaged store lists what it has
-    /// left, and then fails.
+    /// left, and any store the keys that are not in doubt, before it fails.
     #[doc(hidden)]
     pub async fn list_readable(
         &self,
         member: NodeId,
     ) -> (Vec<(Bytes, Bytes)>, Result<(), ClientError>) {
         let mut all = Vec::new();
-        let end = self.list_into(member, &mut all).await;
+        let scan: Boxed<_> = Box::pin(self.scan_into(member, &mut all));
+        let end = scan.await;
         (all, end)
     }
 
+    async fn scan_into(
+        &self,
+        member: NodeId,
+        all: &mut Vec<(Bytes, Bytes)>,
+    ) -> Result<(), ClientError> {
+        let (deadline, options) = (self.deadline(), &self.0.options);
+        let endpoint = self.endpoint(member, deadline).await?;
+        let open = |mut stub: Stub| async move { stub.scan(proto::ListRequest::default()).await };
+        let mut doubt = None;
+        loop {
+            let opened = endpoint
+                .stub
+                .call(deadline.instant(), options.attempt_timeout, open);
+            let mut pages = match opened.await {
+                Ok(pages) => pages,
+                // A member of 0.9 lacks the method, and its access rules do not allow it.
+                Err(failed)
+                    if let Some(Code::Unimplemented | Code::PermissionDenied) = failed.code =>
+                {
+                    return self.list_into(member, all).await;
+                }
+                Err(failed) => return Err(doubt.unwrap_or_else(|| failed.into())),
+            };
+            all.clear();
+            let status = loop {
+                match tokio::time::timeout(options.timeout, pages.message()).await {
+                    Ok(Ok(Some(proto::ListResponse { items, more }))) => {
+                        all.extend(items.into_iter().map(|item| (item.key, item.value)));
+                        if !more {
+                            return Ok(());
+                        }
+                    }
+                    Ok(Ok(None)) => break Status::unavailable("the list was cut short"),
+                    Ok(Err(status)) => break status,
+                    Err(_) => break Status::unavailable(silence(options.timeout)),
+                }
+            };
+            let (endpoint, answer) = (endpoint.address.clone(), status.message().to_owned());
+            if status.code() == Code::FailedPrecondition {
+                return Err(ClientError::Unexpected(answer));
+            }
+            let tried = vec![Tried { endpoint, answer }];
+            let error = ClientError::Unavailable { tried };
+            if status.code() != Code::Aborted || deadline.has_passed() {
+                return Err(error);
+            }
+            doubt = Some(error);
+        }
+    }
+
+    /// Fetches the keys page by page, each of another moment.
     async fn list_into(
         &self,
         member: NodeId,

@@ -32,8 +32,7 @@
 //! - Isolation: at each store, a transaction's changes become visible when its locks are released. A client that reads
 //!   two stores in turn may see one after the transaction and the other before it; a transaction that expects values at
 //!   both sees them at one moment.
-//! - A read returns its member's local state. A member that crashes within milliseconds of receiving a commit returns
-//!   the previous value, and the transaction that locks the key, until it has fetched the decision again.
+//! - A read includes every transaction that was reported as committed before it began. It fails if its key stays in doubt.
 //!
 //! ```
 //! use quorate::node::{Member, serve_clients};

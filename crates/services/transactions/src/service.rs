@@ -2,24 +2,35 @@
 
 use crate::callers::{Outcome, RunError, TransactionStatus};
 use crate::proto::transactions_server::{Transactions as Rpc, TransactionsServer};
-use crate::store::{LIST_ITEMS_MAX, LOCK_TIMEOUT};
+use crate::store::Snapshot;
 use crate::work::{self, Invalid};
 use crate::{
     InDoubt, MESSAGE_BYTES_MAX, RetiredStore, Share, Store, StoreError, TransactionId,
     Transactions, proto,
 };
-use quorate::Node;
+use quorate::{Node, task};
 use quorate_client::cluster_id;
 use quorate_client::reason::NO_ROOM;
 use quorate_commit::{Decision, Mode};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 
 /// How long a caller is kept waiting for an outcome. A transaction that can be decided has been by then.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a read waits for the outcome of a transaction: longer than the votes may take, and shorter than a client's attempt.
+const READ_TIMEOUT: Duration = Duration::from_millis(1800);
+
+/// How long a reader may leave a page of a scan unread. The scan keeps replaced files on the disk.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The most items of a page.
+const PAGE_ITEMS_MAX: usize = 1000;
 
 /// Transactions in doubt that a status names.
 const IN_DOUBT_SHOWN: usize = 100;
@@ -85,6 +96,34 @@ impl TransactionsService {
             }
             _ => Ok(()),
         }
+    }
+
+    /// The keys that a list reads. A retired store learns no outcomes, so it shows the last values that it has.
+    async fn snapshot(&self, request: &proto::ListRequest) -> Snapshot {
+        let proto::ListRequest { start, end, .. } = request;
+        match self.part {
+            Part::Running(_) => self.store.scan(start, end, READ_TIMEOUT).await,
+            Part::Retired(..) => self.store.snapshot(start, end),
+        }
+    }
+
+    /// The next page of `snapshot`. If keys may be missing, the page after the last key fails, so that no client takes the
+    /// list for whole.
+    fn page(&self, snapshot: &mut Snapshot, limit: u32) -> Result<proto::ListResponse, Status> {
+        let limit = match limit as usize {
+            0 => PAGE_ITEMS_MAX,
+            limit => limit.min(PAGE_ITEMS_MAX),
+        };
+        let (items, more) = snapshot.page(limit).map_err(|it| fault(&it))?;
+        let doubt = snapshot.doubt.as_ref().map(fault);
+        let more = match doubt.or(self.check_complete(true).err()) {
+            Some(incomplete) if items.is_empty() => return Err(incomplete),
+            incomplete => more || incomplete.is_some(),
+        };
+        let items = items.into_iter();
+        let items = items.map(|(key, value)| proto::Item { key, value });
+        let items = items.collect();
+        Ok(proto::ListResponse { items, more })
     }
 
     /// The service with its limits, to be added to a server of one's own.
@@ -162,8 +201,11 @@ fn refusal(error: RunError) -> Status {
     }
 }
 
-fn fault(error: StoreError) -> Status {
-    Status::internal(error.to_string())
+fn fault(error: &StoreError) -> Status {
+    match error {
+        StoreError::InDoubt { .. } => Status::aborted(error.to_string()),
+        _ => Status::internal(error.to_string()),
+    }
 }
 
 impl From<InDoubt> for proto::InDoubt {
@@ -247,7 +289,8 @@ impl Rpc for TransactionsService {
         self.check_founded()?;
         self.check_complete(false)?;
         let key = work::key(request.into_inner().key).map_err(invalid)?;
-        let read = self.store.read(&key, LOCK_TIMEOUT).await.map_err(fault)?;
+        let read = self.store.read(&key, READ_TIMEOUT).await;
+        let read = read.map_err(|it| fault(&it))?;
         Ok(Response::new(proto::GetResponse {
             value: read.value,
             locked_by: read.locked_by.map(Into::into),
@@ -259,22 +302,36 @@ impl Rpc for TransactionsService {
         request: Request<proto::ListRequest>,
     ) -> Result<Response<proto::ListResponse>, Status> {
         self.check_founded()?;
-        let proto::ListRequest { start, end, limit } = request.into_inner();
-        let limit = match limit as usize {
-            0 => LIST_ITEMS_MAX,
-            limit => limit.min(LIST_ITEMS_MAX),
-        };
-        let (items, more) = self.store.list(&start, &end, limit).map_err(fault)?;
-        // An incomplete store fails the request for the page after its last key, so that no client takes its list for whole.
-        let more = match self.check_complete(true) {
-            Err(incomplete) if items.is_empty() => return Err(incomplete),
-            complete => more || complete.is_err(),
-        };
-        let items = items.into_iter();
-        let items = items
-            .map(|(key, value)| proto::Item { key, value })
-            .collect();
-        Ok(Response::new(proto::ListResponse { items, more }))
+        let request = request.into_inner();
+        let mut snapshot = self.snapshot(&request).await;
+        // The request for the next page begins after the last key of this one, so it would not meet an omitted key.
+        match &snapshot.doubt {
+            Some(doubt) => Err(fault(doubt)),
+            None => self.page(&mut snapshot, request.limit).map(Response::new),
+        }
+    }
+
+    type ScanStream = ReceiverStream<Result<proto::ListResponse, Status>>;
+
+    async fn scan(
+        &self,
+        request: Request<proto::ListRequest>,
+    ) -> Result<Response<Self::ScanStream>, Status> {
+        self.check_founded()?;
+        let (service, request) = (self.clone(), request.into_inner());
+        let mut snapshot = self.snapshot(&request).await;
+        let (sender, pages) = mpsc::channel(1);
+        task::spawn_for_request(async move {
+            loop {
+                let page = service.page(&mut snapshot, request.limit);
+                let more = page.as_ref().is_ok_and(|page| page.more);
+                // After a timeout, the reader sees a stream that ends with `more`.
+                if sender.send_timeout(page, PAGE_TIMEOUT).await.is_err() || !more {
+                    return;
+                }
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(pages)))
     }
 
     async fn hand_over(

@@ -20,10 +20,10 @@
 //!
 //! **Locks.** A transaction locks each key that it names until its outcome is known here. One that finds a key locked
 //! waits briefly, long enough for a decision in flight to arrive, and is then refused with the holder's id. So neither
-//! a transaction in doubt nor a deadlock blocks others for long. Reads take no locks and see the last committed value;
-//! they wait for a locked key for the same short time.
+//! a transaction in doubt nor a deadlock blocks others for long. Reads take no locks; see `read.rs`.
 
 mod damage;
+mod read;
 pub(crate) mod retired;
 mod scrub;
 mod space;
@@ -38,20 +38,18 @@ use prost::Message;
 use quorate::node::DiskFull;
 use quorate::protocol::storage::lsm::{self, keyspace_options};
 use quorate::protocol::storage::{AppendError, HintFile, ReadError, RecordLog, Shortage};
-use quorate::spans::{CANCELLED, TIMED_OUT, wait_span};
 use quorate::{GroupId, Malformed, Node, NodeId};
 use quorate_commit::{Decision, TxnId};
+pub(crate) use read::Snapshot;
 use scrub::{Files, Scrub};
 use space::Space;
 use state::{Changes, Prepared, Record, Refused, State};
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
-use tokio::time::timeout_at;
 
 /// Records are handed to the log at the latest when there are so many bytes of them.
 const BATCH_BYTES: usize = 4 << 20;
@@ -64,7 +62,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// How long a record waits for another one to share a sync with.
 const SYNC_DELAY: Duration = Duration::from_millis(20);
 /// How long a transaction waits for the locks of another one: a few syncs.
-pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 /// Transactions that may wait for locks; more are refused at once.
 const PARKED_MAX: usize = 1024;
 /// In memory of what the files hold; fjall's own default is 32 MiB.
@@ -72,9 +70,6 @@ const CACHE_BYTES: u64 = 8 << 20;
 
 /// The files that stay open for reading. The default of 900 exceeds the descriptors that connections leave to files.
 const OPEN_FILES_MAX: usize = 16;
-/// The most items of one [`Store::list`], and roughly the most bytes.
-pub(crate) const LIST_ITEMS_MAX: usize = 1000;
-const LIST_BYTES_MAX: usize = 1 << 20;
 
 /// Where the checkpoint's own data is.
 const CHECKPOINT: &str = "checkpoint";
@@ -97,6 +92,12 @@ pub enum StoreError {
     /// The checkpoint cannot be decoded.
     #[error("the store's checkpoint cannot be read")]
     Checkpoint,
+    /// A transaction writes `key`, and this member does not know its outcome. It may have committed.
+    #[error(
+        "the value of {} depends on transaction {id}, whose outcome this member does not know yet",
+        String::from_utf8_lossy(key)
+    )]
+    InDoubt { key: Bytes, id: TransactionId },
 }
 
 /// The embedded store, for reading. Cheap to clone; the clones are one store.
@@ -135,8 +136,7 @@ impl Shared {
 /// The value of a key, and the transaction that locks it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Read {
-    /// The last committed value, as far as this member knows. A crash may lose a decision that it had just received;
-    /// the key is then locked until the decision arrives again.
+    /// The last committed value that this member has applied.
     pub value: Option<Bytes>,
     /// The transaction that has locked the key, if one has.
     pub locked_by: Option<TransactionId>,
@@ -270,115 +270,6 @@ impl Store {
     /// How often the scrub has read the store's files since the store was opened.
     pub fn scrubs(&self) -> u64 {
         self.0.scrubs.load(Ordering::Relaxed)
-    }
-
-    /// Reads `key`, waiting up to `max_wait` for it to be unlocked. Unless a fault occurs, a caller whose transaction
-    /// was reported as committed reads its own writes.
-    ///
-    /// # Errors
-    ///
-    /// If the files cannot be read.
-    pub async fn read(&self, key: &Bytes, max_wait: Duration) -> Result<Read, StoreError> {
-        let until = tokio::time::Instant::now() + max_wait;
-        // The unlocking of any key wakes this read, so one span covers all rounds.
-        let mut wait = None;
-        loop {
-            let unlocked = self.0.unlocked.notified();
-            let read = self.get(key)?;
-            if read.locked_by.is_none() {
-                return Ok(read);
-            }
-            let span = wait.get_or_insert_with(|| wait_span!("wait for lock"));
-            span.failure = Some(CANCELLED);
-            let waited = timeout_at(until, unlocked).await;
-            span.failure = waited.is_err().then_some(TIMED_OUT);
-            if waited.is_err() {
-                return Ok(read);
-            }
-        }
-    }
-
-    /// The current value of `key` and the transaction that locks it, without waiting.
-    ///
-    /// # Errors
-    ///
-    /// If the files cannot be read.
-    pub fn get(&self, key: &Bytes) -> Result<Read, StoreError> {
-        let state = self.state();
-        Ok(Read {
-            value: state.get(key).inspect_err(|it| self.0.note_failure(it))?,
-            locked_by: state.locked_by(key),
-        })
-    }
-
-    /// Keys and values from `start` to before `end`, an empty `end` meaning to the last key; at most `limit`. And
-    /// whether there are more.
-    ///
-    /// # Errors
-    ///
-    /// If the files cannot be read.
-    pub fn list(
-        &self,
-        start: &Bytes,
-        end: &Bytes,
-        limit: usize,
-    ) -> Result<(Vec<(Bytes, Bytes)>, bool), StoreError> {
-        let state = self.state();
-        let until = match end.is_empty() {
-            true => Bound::Unbounded,
-            false => Bound::Excluded(end.clone()),
-        };
-        let range = (Bound::Included(start.clone()), until);
-        let mut found = Vec::new();
-        if !end.is_empty() && start >= end {
-            return Ok((found, false));
-        }
-        // Newer changes hide older ones; the files are only read as far as they are needed.
-        let mut changed = state
-            .leaving
-            .range(range.clone())
-            .collect::<BTreeMap<_, _>>();
-        changed.extend(state.recent.range(range.clone()));
-        let mut changed = changed.into_iter().peekable();
-        let mut bytes = 0;
-        let mut take = |found: &mut Vec<_>, key: Bytes, value: Bytes| {
-            if found.len() >= limit || bytes > LIST_BYTES_MAX {
-                return false;
-            }
-            bytes += key.len() + value.len();
-            found.push((key, value));
-            true
-        };
-        for item in state.files.range(range) {
-            let (key, value) = item
-                .into_inner()
-                .inspect_err(|it| self.0.note_failure(it))?;
-            let key = Bytes::copy_from_slice(&key);
-            while let Some((newer, value)) = changed.next_if(|(newer, _)| **newer < key) {
-                if let Some(value) = value
-                    && !take(&mut found, newer.clone(), value.clone())
-                {
-                    return Ok((found, true));
-                }
-            }
-            let now = match changed.next_if(|(newer, _)| **newer == key) {
-                Some((_, value)) => value.clone(),
-                None => Some(Bytes::copy_from_slice(&value)),
-            };
-            if let Some(value) = now
-                && !take(&mut found, key, value)
-            {
-                return Ok((found, true));
-            }
-        }
-        for (key, value) in changed {
-            if let Some(value) = value
-                && !take(&mut found, key.clone(), value.clone())
-            {
-                return Ok((found, true));
-            }
-        }
-        Ok((found, false))
     }
 
     /// The first `limit` transactions that are in doubt here, and the total number.

@@ -225,9 +225,7 @@ fn of_registers_transactions_and_feed(it: &Services) -> Vec<(&'static str, Case<
                 it.slow_disks(&[it.far], DELAY);
                 let get = async {
                     sleep(LATER).await;
-                    // One read waits for only half of the delay.
-                    let get = || it.transactions.get(NodeId(it.near), "secret");
-                    answered(async { get().await.and(get().await) }).await
+                    answered(it.transactions.get(NodeId(it.near), "secret")).await
                 };
                 tokio::join!(it.add(), get).1
             }),
@@ -364,13 +362,13 @@ async fn a_read_of_a_locked_key_has_one_wait_although_other_keys_are_unlocked() 
     let it = Services::start(&collector).await;
     let export = export_to(&collector);
     let near = NodeId(it.near);
-    // The far member's late vote keeps the key locked for longer than a read waits.
+    // The far member's late vote keeps the key locked while the other transaction ends.
     it.slow_disks(&[it.far], DELAY);
     let read = async {
         sleep(LATER).await;
         let id = traced(async {
             let read = it.transactions.get(near, "secret").await.unwrap();
-            assert!(read.locked_by.is_some());
+            assert!(read.locked_by.is_none());
         });
         (id.await, Instant::now())
     };
@@ -394,7 +392,6 @@ async fn a_read_of_a_locked_key_has_one_wait_although_other_keys_are_unlocked() 
 
     let trace = Trace::received(&collector, &id);
     assert_eq!(trace.spans("wait for lock").count(), 1, "{trace}");
-    assert_eq!(trace.values("wait for lock", "error.type"), ["timed out"]);
 }
 
 /// Runs `request` while `leader` delays new commands because of a backlog.

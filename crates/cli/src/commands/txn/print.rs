@@ -114,7 +114,7 @@ impl Printer {
                 None => note!("quorate: no such key"),
             }
             if let Some(id) = locked_by {
-                note!("quorate: transaction {id} is about to change the key");
+                note!("quorate: transaction {id} has locked the key");
             }
         }
         Ok(match read.value {

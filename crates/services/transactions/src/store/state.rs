@@ -24,6 +24,13 @@ pub(crate) struct Prepared {
     pub(crate) locks: BTreeMap<Bytes, Fate>,
 }
 
+impl Prepared {
+    fn written(&self) -> impl Iterator<Item = &Bytes> {
+        let written = self.locks.iter().filter(|(_, fate)| **fate != Fate::Kept);
+        written.map(|(key, _)| key)
+    }
+}
+
 /// A transaction's effect on a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
@@ -108,8 +115,32 @@ impl State {
 
     /// The transaction that has locked `key`.
     pub(crate) fn locked_by(&self, key: &Bytes) -> Option<TransactionId> {
-        let txn = self.locks.get(key)?;
-        self.prepared.get(txn).map(|prepared| prepared.id)
+        self.caller_id(*self.locks.get(key)?)
+    }
+
+    /// The caller's id of a prepared transaction.
+    pub(crate) fn caller_id(&self, txn: TxnId) -> Option<TransactionId> {
+        self.prepared.get(&txn).map(|prepared| prepared.id)
+    }
+
+    /// The prepared transaction that writes `key`.
+    pub(crate) fn writer_of(&self, key: &Bytes) -> Option<TxnId> {
+        let txn = *self.locks.get(key)?;
+        (*self.prepared.get(&txn)?.locks.get(key)? != Fate::Kept).then_some(txn)
+    }
+
+    /// The prepared transactions that write a key which `is_read`.
+    pub(crate) fn writers_of(&self, is_read: impl Fn(&Bytes) -> bool) -> Vec<TxnId> {
+        let prepared = self.prepared.iter();
+        let writers = prepared.filter(|(_, prepared)| prepared.written().any(&is_read));
+        writers.map(|(txn, _)| *txn).collect()
+    }
+
+    /// The keys that those of `writers` write that are still prepared, each with the caller's id of its writer.
+    pub(crate) fn written_by(&self, writers: &[TxnId]) -> Vec<(Bytes, TransactionId)> {
+        let prepared = writers.iter().filter_map(|txn| self.prepared.get(txn));
+        let keys = prepared.flat_map(|one| one.written().map(|key| (key.clone(), one.id)));
+        keys.collect()
     }
 
     /// The status of a transaction, by its caller's id: unknown, open, or its outcome.

@@ -425,24 +425,65 @@ async fn lists_are_in_order_and_in_pages_over_files_and_memory() {
 }
 
 #[tokio::test]
-async fn a_read_waits_for_who_has_the_key_locked_and_not_for_ever() {
+async fn a_read_waits_only_for_the_writer_that_was_prepared_at_its_start() {
     let temp = tempfile::tempdir().unwrap();
     let node = node(temp.path()).await;
     let (store, mut embedded) = Store::open(&node, GROUP).unwrap();
-    let key = Bytes::from_static(b"a");
-    embedded
-        .try_prepare(1, vec![Operation::add("a", 1)])
-        .unwrap();
-    let read = store.read(&key, Duration::from_millis(20)).await.unwrap();
-    assert_eq!((read.value, read.locked_by), (None, Some(id(1))));
+    let (key, add) = (Bytes::from_static(b"a"), Operation::add("a", 1));
+    let operations = vec![add.clone(), Action::Absent.on("b")];
+    embedded.try_prepare(1, operations).unwrap();
+    let read = store.read(&key, Duration::from_millis(20)).await;
+    assert!(
+        matches!(read, Err(StoreError::InDoubt { id: of, .. }) if of == id(1)),
+        "{read:?}"
+    );
+    let unchanged = store.read(&"b".into(), Duration::ZERO).await.unwrap();
+    assert_eq!((unchanged.value, unchanged.locked_by), (None, Some(id(1))));
 
     let reader = store.clone();
     let reading = task::spawn(async move { reader.read(&key, Duration::from_secs(60)).await });
     tokio::task::yield_now().await;
     assert!(!reading.is_finished());
     embedded.carry_out(1, Decision::Commit);
+    embedded.try_prepare(2, vec![add]).unwrap();
     let read = reading.await.unwrap().unwrap();
-    assert_eq!((read.value.unwrap(), read.locked_by), ("1".into(), None));
+    assert_eq!(
+        (read.value.unwrap(), read.locked_by),
+        ("1".into(), Some(id(2)))
+    );
+    drop(embedded);
+    node.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_scan_shows_one_moment_and_omits_keys_in_doubt() {
+    let temp = tempfile::tempdir().unwrap();
+    let node = node(temp.path()).await;
+    let (store, mut embedded) = Store::open(&node, GROUP).unwrap();
+    let put = |keys: &[&'static str], value: &'static str| {
+        Vec::from_iter(keys.iter().map(|key| Operation::put(*key, value)))
+    };
+    let mut commit_to_files = |number, operations| {
+        embedded.try_prepare(number, operations).unwrap();
+        embedded.carry_out(number, Decision::Commit);
+        embedded.sync();
+        embedded.take_changes();
+        embedded.end_checkpoint().unwrap();
+    };
+    let page = |key: &'static str, value: &'static str| vec![(key.into(), value.into())];
+    let (all, no_wait) = (Bytes::new(), Duration::ZERO);
+    commit_to_files(1, put(&["a", "b"], "1"));
+    let mut snapshot = store.scan(&all, &all, no_wait).await;
+    commit_to_files(2, put(&["a", "b", "c"], "2"));
+    assert_eq!(snapshot.page(1).unwrap(), (page("a", "1"), true));
+    assert_eq!(snapshot.page(1).unwrap(), (page("b", "1"), false));
+    assert!(snapshot.doubt.is_none());
+
+    embedded.try_prepare(3, put(&["a", "b"], "3")).unwrap();
+    let mut snapshot = store.scan(&all, &all, no_wait).await;
+    assert_eq!(snapshot.page(9).unwrap(), (page("c", "2"), false));
+    assert!(matches!(snapshot.doubt, Some(StoreError::InDoubt { .. })));
+    assert!(store.scan(&"c".into(), &all, no_wait).await.doubt.is_none());
     drop(embedded);
     node.shutdown().await.unwrap();
 }
