@@ -66,7 +66,7 @@ pub use quorate_proof::concrete::Value;
 use self::follower::Follower;
 use crate::pace::Pace;
 use crate::simulation::SimulationTask;
-use crate::{Checks, Evidence, Finding, Run, Task};
+use crate::{Checks, Evidence, Finding, Run};
 use quorate_model::monitor::Monitored;
 use quorate_model::{Declared, Protocol, Verdict};
 use quorate_proof::Rules;

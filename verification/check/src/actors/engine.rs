@@ -300,7 +300,7 @@ fn required_network(run: &Run) -> Option<ActorNetwork> {
 /// Withdraws the verdicts that say nothing about the protocol, because `network` is not its own.
 fn withdraw(run: &mut Run, network: ActorNetwork) {
     run.assumed
-        .extend((network == ActorNetwork::Ordered).then(|| Note::Ordered.into()));
+        .extend((network == ActorNetwork::Ordered).then(|| Note::Ordered.to_string()));
     run.findings.retain_mut(|finding| {
         match network.objection(&finding.property, finding.verdict) {
             // Another network can have the example, so its absence fails no check.

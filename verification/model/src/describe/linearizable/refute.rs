@@ -4,6 +4,7 @@
 //! orders that lead to equal objects. A merge keeps only the constraints that all of its orders share, so it can admit impossible
 //! orders but never loses a possible one. If no object remains, the history is not linearizable. Otherwise nothing is known.
 
+use super::Execute;
 use super::pairing::Operations;
 use quorate_machine::Machine;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -16,7 +17,7 @@ const MERGES_MAX: usize = 3_000_000;
 pub(super) fn has_no_order<M: Machine, O: Clone + Eq + Hash>(
     all: &Operations<'_, M>,
     object: &O,
-    execute: &dyn Fn(&mut O, &M::Command) -> M::Output,
+    execute: &Execute<'_, M, O>,
 ) -> bool {
     let mut refutation = Refutation {
         all,

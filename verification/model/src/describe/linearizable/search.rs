@@ -239,7 +239,7 @@ impl<'a, M: Machine, O: Clone> Search<'a, M, O> {
 
     fn unexplained(&self, first: usize) -> impl Iterator<Item = usize> {
         let answers = &self.all.answers;
-        (first..answers.len()).filter(|it| !self.is_placed[answers[*it].request])
+        (first..answers.len()).filter(move |it| !self.is_placed[answers[*it].request])
     }
 
     /// The object after `request`, and its output.
