@@ -152,7 +152,8 @@ async fn a_backup_includes_the_machines_that_describe_their_state() {
     let old = Program::start("cache", false).await;
     let new = Program::start("orders", true).await;
     old.set(&["apples", "pears", "plums"]).await;
-    let (said, errors) = old.backup(&old, "save monday", 0);
+    old.backup(&old, "save monday --without cache", 0);
+    let (said, errors) = old.backup(&old, "save monday", 1);
     assert!(said.contains("added state machines: 1"), "{said}");
     assert!(
         errors.contains("cache") && !errors.contains("shelf"),

@@ -18,7 +18,9 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, symlink};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 /// Runs a command that must succeed, and returns its standard output and standard error together.
 fn done(cluster: &Cluster, line: &str) -> String {
@@ -59,7 +61,7 @@ async fn deleted_keys_of_ap_spaces_stay_restored_when_an_absent_member_returns()
         }
     }
     until("a backup reaches all members", || {
-        !done(&cluster, "backup save file").contains("not reached")
+        run(&cluster, &cluster, "backup save file --timeout 120").0 == 0
     })
     .await;
     until("member 1 has all keys", || {
@@ -184,34 +186,38 @@ async fn a_backup_is_restored_into_a_cluster_of_which_a_member_has_never_connect
     assert!(done(&new, "kv space list").contains("carts/"));
 }
 
-#[simulated(or_real_time)]
-async fn keys_with_a_time_to_live_are_counted_and_restored_keys_have_none() {
-    let cluster = Cluster::start(Setup::default());
+#[simulated]
+async fn keys_are_restored_with_the_time_to_live_that_they_had_in_the_backup() {
+    let mut cluster = Cluster::start(Setup::default());
     let client = cluster.retrying_client();
     client.put("kept", "1").await.unwrap();
-    let said = done(&cluster, "backup save first");
-    assert!(!said.contains("time to live"), "{said}");
-    let expiring = client.ending_after(DEADLINE * 10).await.unwrap();
-    for key in ["kept", "brief"] {
-        expiring.put(key, "1").await.unwrap();
-    }
-    for line in [
-        "backup save second",
-        "backup status second",
-        "kv snapshot save keys",
-    ] {
-        let said = done(&cluster, line);
-        assert!(
-            said.contains("2 keys with a time to live"),
-            "{line}: {said}"
-        );
-    }
+    done(&cluster, "backup save first");
+    done(&cluster, "kv put kept 1 --ttl 40");
+    done(&cluster, "kv put brief 1 --ttl 10");
+    done(&cluster, "backup save all");
+    done(&cluster, "kv snapshot save keys");
+    cluster.caught_up(3, cluster.applied().await).await;
+    cluster.kill_process(3);
+    done(&cluster, "backup save stopped --config member3.toml");
+    cluster.start_member(3);
+    // The file has the same value without a lease.
     done(&cluster, "backup restore first --replace");
-    let said = done(&cluster, "backup save third");
-    assert!(
-        said.contains("keys: 1,") && !said.contains("time to live"),
-        "{said}"
-    );
+    sleep(Duration::from_secs(15)).await;
+
+    let new = Cluster::start(Setup::default());
+    for file in ["all", "keys", "stopped"] {
+        let file = cluster.dir().join(file);
+        let said = done(&new, &format!("backup restore {}", file.display()));
+        assert!(said.contains("time to live has passed: 1"), "{said}");
+        assert_eq!(run(&new, &new, "kv get brief").0, 1);
+        assert_eq!(run(&new, &new, "kv get kept").0, 0);
+        if !file.ends_with("stopped") {
+            done(&new, "kv delete kept");
+        }
+    }
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(run(&new, &new, "kv get kept").0, 1);
+    assert_eq!(run(&cluster, &cluster, "kv get kept").0, 0);
 }
 
 /// The test runs in real time, because named pipes are not simulated.

@@ -7,6 +7,10 @@ use crate::world::Node;
 use fastrand::Rng;
 use rustix::process::Signal;
 
+/// The omissions that a backup may have while faults are active. The ledger decides whether the file lacks too much.
+pub(super) const WITHOUT: &str =
+    "--without transactions --without absent-members --without ap-spaces";
+
 /// A file that the preparation of a round has saved, or will save from a survivor.
 pub(super) struct Saved {
     /// `backup` or `kv snapshot`.
@@ -22,7 +26,7 @@ pub(super) struct Saved {
 impl Members {
     fn save(&self, command: &'static str) -> Saved {
         let file = format!("saved-{}", self.workload.fresh_number());
-        let output = self.operate_until_done(None, &format!("{command} save {file}"));
+        let output = self.operate_until_done(None, &format!("{command} save {file} {WITHOUT}"));
         if command == "backup" && self.settings.ap_space && !self.world.lost().is_empty() {
             self.expect_words(&output, "not reached");
         }
@@ -74,17 +78,9 @@ impl Members {
     fn restore_file(&self, saved: &Saved, option: &str, kinds: &[Data]) {
         let (begun, Saved { command, file, .. }) = (self.world.now(), saved);
         let output = self.operate_until_done(None, &format!("{command} restore {file}{option}"));
-        let mut losses = Vec::new();
-        if self.settings.services {
-            losses.extend(["time to live", "locks"]);
-        }
         // A restore in place does not touch the stores.
         if self.settings.transactions && option.is_empty() {
-            losses.push("stores for transactions");
-        }
-        for words in losses {
-            self.expect_words(&saved.output, words);
-            self.expect_words(&output, words);
+            self.expect_words(&output, "stores for transactions");
         }
         self.workload.record_restore(&saved.contents, kinds, begun);
     }
@@ -142,7 +138,11 @@ impl Members {
     pub(super) fn restore_into_new_cluster(&self, rng: &mut Rng) {
         let mut saved = self.take_saved();
         if let Some(node) = saved.survivor {
-            let line = format!("backup save {} --config n{}.toml", saved.file, id(node));
+            let line = format!(
+                "backup save {} --config n{}.toml {WITHOUT} --without group-100",
+                saved.file,
+                id(node)
+            );
             saved.output = self.operate_until_done(Some(node), &line);
             if self.settings.application {
                 self.expect_words(&saved.output, "a program has added");

@@ -193,7 +193,11 @@ impl Members {
         };
         self.operate_until_done(
             Some(node),
-            &format!("backup save {} --timeout 2", backup.file),
+            &format!(
+                "backup save {} --timeout 2 {}",
+                backup.file,
+                super::backups::WITHOUT
+            ),
         );
         self.operator().backup = Some(backup);
     }
