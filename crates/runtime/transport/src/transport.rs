@@ -452,6 +452,15 @@ impl Transport {
         self.0.members.advance();
     }
 
+    /// Reports a call of `member` from an earlier cluster that the transport cannot see. It becomes the
+    /// [rival](Transport::rival) if this member has founded a cluster alone, which the operator has not accepted.
+    #[doc(hidden)]
+    pub fn note_earlier_cluster(&self, member: NodeId) {
+        if self.identity().may_be_second_cluster() {
+            self.0.members.note_rival(member);
+        }
+    }
+
     /// Sends this member's roster to `peer` at the other end of `channel`, which then connects to the addresses in it.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! Answering other nodes.
 
 use crate::call::{ENVELOPE_BYTES_MAX, Introduction, Joined, Request};
+use crate::contact::Contact;
 use crate::monitor::Stage;
 use crate::peers::{decode, encode};
 use crate::proto::Envelope;
@@ -137,8 +138,12 @@ async fn reply_to(
         Request::Probe { address } if is_foreign && shared.should_yield_to(&envelope) => {
             address.clone()
         }
-        Request::Probe { .. } => {
+        Request::Probe { address } => {
             if is_foreign {
+                if shared.options.tls.is_none() || check_certificate(certificates, address).is_ok()
+                {
+                    shared.note_earlier_cluster(&envelope).await;
+                }
                 let name = envelope
                     .cluster
                     .escape_debug()
@@ -180,8 +185,24 @@ pub(crate) fn check_certificate(
 impl Shared {
     /// Whether a probe of another cluster shows that this node should have joined it instead of founding one.
     fn should_yield_to(&self, probe: &Envelope) -> bool {
+        self.is_expected_by(probe) && self.is_unused()
+    }
+
+    fn is_expected_by(&self, probe: &Envelope) -> bool {
         let is_running = *self.stage.borrow() == Stage::Running;
-        is_running && seeds::classify(&self.options, probe) == Prober::Own && self.is_unused()
+        is_running && seeds::classify(&self.options, probe) == Prober::Own
+    }
+
+    /// A lone founder that may have taken spans cannot give up its cluster, so it refuses clients until the operator decides.
+    /// A recovery is such a decision.
+    async fn note_earlier_cluster(&self, probe: &Envelope) {
+        let dir = self.options.dir.clone();
+        let is_recovered =
+            move || Contact::read(&dir).is_some_and(|it| it.former_cluster.is_some());
+        if self.is_expected_by(probe) && !blocking(is_recovered).await {
+            let transport = self.replica.node().transport();
+            transport.note_earlier_cluster(NodeId(probe.from));
+        }
     }
 
     /// Checks that the caller is a member and means this node. Returns the caller's peer address.

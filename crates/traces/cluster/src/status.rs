@@ -32,6 +32,9 @@ pub enum NotReady {
         /// The number of copies.
         copies: u8,
     },
+    /// The node has founded a cluster although an earlier one expects it. The text names the ways out.
+    #[error("{0}")]
+    SecondCluster(String),
     /// Some slots are getting a new owner or holder.
     #[error("{0} of 256 slots are being handed over")]
     HandOver(usize),
@@ -157,12 +160,24 @@ pub struct MoveStatus {
 }
 
 impl Cluster {
+    /// Checks that this node may serve clients at all. Cheap.
+    ///
+    /// # Errors
+    ///
+    /// [`NotReady::SecondCluster`].
+    pub fn check_not_second(&self) -> Result<(), NotReady> {
+        let node = self.0.replica.node();
+        let finding = node.second_cluster().filter(|_| node.members().len() == 1);
+        finding.map_or(Ok(()), |it| Err(NotReady::SecondCluster(it.message)))
+    }
+
     /// Whether a request has a chance to be accepted. If not, it can be refused at once.
     ///
     /// # Errors
     ///
     /// If the node is starting, or too few nodes are up.
     pub fn admits(&self) -> Result<(), NotReady> {
+        self.check_not_second()?;
         let shared = &self.0;
         if *shared.stage.borrow() == Stage::Starting {
             return Err(match shared.replica.status().leader {

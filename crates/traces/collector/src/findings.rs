@@ -71,6 +71,9 @@ fn own(pipeline: &Pipeline) -> Vec<Reported> {
 fn query_obstacle(pipeline: &Pipeline) -> Option<Finding> {
     let (kind, text) = match (pipeline.stage(), pipeline.cluster.get()) {
         (Stage::Stopping, _) => ("stopping", "the collector is stopping"),
+        (_, Some(cluster)) if let Err(why) = cluster.check_not_second() => {
+            return Some(Finding::new("not_ready", Unready, why.to_string()));
+        }
         (_, Some(cluster)) if !cluster.table().is_founded() => (
             "not_ready",
             "this node has not reached the majority of its cluster since it started",
@@ -86,6 +89,9 @@ fn refusal(pipeline: &Pipeline) -> Option<Finding> {
     let (kind, text) = match (pipeline.stage(), pipeline.cluster.get()) {
         (Stage::Recovering, _) => ("starting", "recovering accepted spans from the log"),
         (Stage::Stopping, _) => ("stopping", "the collector is stopping"),
+        (_, Some(cluster)) if let Err(why) = cluster.check_not_second() => {
+            return Some(Finding::new("not_ready", Unready, why.to_string()));
+        }
         // In CP mode other nodes stand in for one whose disk is full.
         (Stage::Serving, cluster)
             if pipeline.disk.is_short() && (cluster.is_none() || outbox.is_some()) =>

@@ -277,7 +277,8 @@ impl Pipeline {
 
     /// Whether a request may enter the outbox, apart from the room in it.
     fn admits_to_outbox(&self) -> Result<(), Refusal> {
-        match self.stage() == Stage::Serving && !self.disk.is_short() {
+        let is_second = (self.cluster.get()).is_some_and(|it| it.check_not_second().is_err());
+        match self.stage() == Stage::Serving && !self.disk.is_short() && !is_second {
             true => Ok(()),
             false => Err(UNAVAILABLE),
         }

@@ -234,6 +234,33 @@ async fn a_sole_seed_that_has_founded_a_second_cluster_gives_it_up() {
     all_have(&cluster, first_traces(), 1, 1).await;
 }
 
+#[simulated]
+async fn a_second_cluster_that_has_taken_spans_serves_nobody_until_it_is_accepted() {
+    let mut cluster = CollectorCluster::start(2, 1).await;
+    cluster.nodes[1].kill();
+    cluster.lose_disk(0);
+    cluster.nodes[0].run().await;
+    let request = spans(first_traces(), 1);
+    cluster.send(0, &request).await;
+    cluster.launch(1);
+    let reason = "has founded a second cluster";
+    says_why_not_ready(&cluster, 0, reason).await;
+    cluster.nodes[1].kill();
+    assert_eq!(cluster.nodes[0].send(&request).unwrap(), 503);
+    assert_eq!(cluster.nodes[0].get("/api/quorate/search").unwrap().0, 503);
+    cluster.nodes[0].kill();
+    cluster.launch(0);
+    says_why_not_ready(&cluster, 0, reason).await;
+
+    cluster.launch(1);
+    let accept_file = cluster.nodes[0].data().join("member/accept-older-copy");
+    std::fs::write(accept_file, "").unwrap();
+    cluster.send(0, &request).await;
+    let is_probed = || has_warning(&cluster, 0, "expects one of its nodes");
+    until("the earlier cluster calls again", is_probed).await;
+    assert_eq!(cluster.nodes[0].get("/readyz").unwrap().0, 200);
+}
+
 #[simulated(or_real_time)]
 async fn a_second_cluster_with_the_same_name_among_the_seeds_is_a_warning() {
     let mut one = CollectorCluster::start(1, 1).await;

@@ -85,6 +85,8 @@ impl AllNodes {
 
 impl Source for AllNodes {
     fn evaluate(&self, request: &Request) -> Result<Partial, EngineError> {
+        let is_first = self.nodes.cluster.check_not_second();
+        is_first.map_err(|why| EngineError::Unavailable(why.to_string()))?;
         if !self.nodes.cluster.table().is_founded() {
             let reason = "this node has not reached the majority of its cluster since it started";
             return Err(EngineError::Unavailable(reason.to_owned()));
