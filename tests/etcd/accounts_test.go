@@ -103,7 +103,7 @@ func TestAccountsMoveFromEtcdAndBack(t *testing.T) {
 		role grant-permission app --from-key write x`)
 	file := saveSnapshot(t, etcd, "--user=root:top")
 	requireText(t, Run(t, Ours(), "restore", file, "--data-dir", t.TempDir()), "users: 3, roles: 2")
-	ours := restoreOurs(t, file, 1)
+	ours := importOurs(t, file, 1)
 	ours.Members[0].Args = append(ours.Members[0].Args, "--bcrypt-cost=4")
 	requireSameAccounts(etcd, ours, "first")
 
@@ -118,7 +118,7 @@ func TestAccountsMoveFromEtcdAndBack(t *testing.T) {
 	requireSameAccounts(ours, restoreEtcd(t, backup), "second")
 
 	// A snapshot must not make the tokens of its source valid elsewhere.
-	copied := restoreOurs(t, backup, 1)
+	copied := importOurs(t, backup, 1)
 	requireSameAccounts(ours, copied, "second")
 	requireRead(t, logIn(t, ours.Members[0], "root", "top"), copied.Members[0], "key", rpctypes.ErrGRPCInvalidAuthToken)
 }

@@ -203,7 +203,7 @@ func TestKubernetesHasTheSameObjectsAfterAnImportFromEtcd(t *testing.T) {
 	}
 	api.Signal(syscall.SIGKILL)
 
-	ours := restoreOurs(t, saveSnapshot(t, etcd), 3).Start()
+	ours := importOurs(t, saveSnapshot(t, etcd), 3).Start()
 	requireSameData(t, etcd, ours)
 	api = startAPIServer(t, ours, certificates)
 	if after := objects(api); !reflect.DeepEqual(before, after) {

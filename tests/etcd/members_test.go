@@ -215,8 +215,8 @@ func TestForceNewClusterKeepsAcknowledgedWrites(t *testing.T) {
 	usual := survivor.Args
 	survivor.Args = append(slices.Clone(usual), "--force-new-cluster")
 	client = c.Start().Client()
-	if r := Must(client.Get(t.Context(), "key/", clientv3.WithPrefix())); r.Count != 20 || r.Header.Revision != revision {
-		t.Errorf("there are %d keys at revision %d instead of 20 at %d", r.Count, r.Header.Revision, revision)
+	if r := Must(client.Get(t.Context(), "key/", clientv3.WithPrefix())); r.Count != 20 || r.Header.Revision < revision+1_000_000_000 {
+		t.Errorf("there are %d keys at revision %d instead of 20 far above %d", r.Count, r.Header.Revision, revision)
 	}
 	if keys := Must(client.TimeToLive(t.Context(), lease, clientv3.WithAttachedKeys())).Keys; len(keys) != 20 {
 		t.Errorf("the lease has the keys %q", keys)

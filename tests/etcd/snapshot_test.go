@@ -29,6 +29,11 @@ func restoreOurs(t *testing.T, file string, size int, flags ...string) *Cluster 
 	return c
 }
 
+// importOurs restores a snapshot with its revisions and its history.
+func importOurs(t *testing.T, file string, size int, flags ...string) *Cluster {
+	return restoreOurs(t, file, size, append(flags, "--bump-revision=0")...)
+}
+
 func restoreEtcd(t *testing.T, file string) *Cluster {
 	c := New(t, Tool("etcd"), 1, nil)
 	m := c.Members[0]
@@ -108,12 +113,12 @@ func fill(t *testing.T, c *Cluster) {
 func TestDataMovesFromEtcdAndBackWithItsHistory(t *testing.T) {
 	etcd := New(t, Tool("etcd"), 1, nil, "--unsafe-no-fsync").Start()
 	fill(t, etcd)
-	ours := restoreOurs(t, saveSnapshot(t, etcd), 1).Start()
+	ours := importOurs(t, saveSnapshot(t, etcd), 1).Start()
 	requireSameData(t, etcd, ours)
 
 	fill(t, ours)
 	backup := saveSnapshot(t, ours)
-	requireSameData(t, ours, restoreOurs(t, backup, 3).Start())
+	requireSameData(t, ours, importOurs(t, backup, 3).Start())
 
 	Run(t, Tool("etcdutl"), "snapshot", "status", backup)
 	back := restoreEtcd(t, backup)
@@ -128,7 +133,7 @@ func TestDataMovesFromEtcdAndBackWithItsHistory(t *testing.T) {
 	requireFailure(t, "etcdctl snapshot save", Ours(), "--data-dir", m.Dir)
 	raw := filepath.Join(m.Dir, "member/snap/db")
 	requireFailure(t, "--skip-hash-check", Ours(), "restore", raw, "--data-dir", t.TempDir())
-	copied := restoreOurs(t, raw, 1, "--skip-hash-check").Start()
+	copied := importOurs(t, raw, 1, "--skip-hash-check").Start()
 	requireSameData(t, back.Start(), copied)
 }
 

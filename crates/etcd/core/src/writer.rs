@@ -117,6 +117,7 @@ impl<'a> Writer<'a> {
             Kind::Accounts(change) => self.set_accounts(self.accounts.changed(change)?),
             Kind::Update(member) => self.update(member)?,
             Kind::Alarm(alarm) => self.alarm(alarm),
+            Kind::Raise(clock_us) => self.raise(*clock_us),
         }
         Ok(())
     }
@@ -176,6 +177,25 @@ impl<'a> Writer<'a> {
             Action::Deactivate | Action::Get => self.table.remove(key),
         }
         self.summary.format = layout::FORMAT_WITH_ACCOUNTS;
+    }
+
+    /// Lets the next [`Kind::Raise`] take effect, for a new cluster that begins with this table.
+    pub fn await_raise(&mut self) {
+        self.summary.awaits_raise = true;
+    }
+
+    /// A store issues less than one revision per microsecond, so the clock is ahead of every earlier cluster, even of one that
+    /// began with the same table. The compaction makes the watchers of those clusters fail.
+    fn raise(&mut self, clock_us: Revision) {
+        /// The distance above a table that shows that the clock is behind.
+        const GAP: Revision = 1_000_000_000;
+        if std::mem::take(&mut self.summary.awaits_raise) {
+            self.summary.revision = match self.summary.revision {
+                revision if revision >= clock_us => revision + GAP,
+                _ => clock_us,
+            };
+            self.summary.compacted = self.summary.revision;
+        }
     }
 
     /// Deletes the members and their alarms, for a new cluster that begins with this table.

@@ -170,6 +170,7 @@ impl Disk {
             let mut transaction = tree.reader().begin();
             let mut writer = Writer::open(&mut transaction)?;
             writer.forget_members()?;
+            writer.await_raise();
             writer.finish();
             transaction.put(vec![ORIGIN], origin.as_bytes());
             Ok(transaction.commit()?)

@@ -90,7 +90,7 @@ pub(crate) const SERVER: &[Flag] = &[
 #[rustfmt::skip]
 pub(crate) const RESTORE: &[Flag] = &[
     ("data-dir", "", "The new data directory."),
-    ("bump-revision", "0", "Raises the revision by this much and compacts it, which invalidates clients' caches."),
+    ("bump-revision", "", "Raises the revision by this much and compacts it; 0 keeps the history [default: up to the microseconds since 1970]."),
     ("mark-compacted", "false", "Has no effect: --bump-revision always compacts."),
     ("skip-hash-check", "false", "Accepts a file without a checksum, such as member/snap/db of a stopped etcd."),
     ("help", "false", "Prints this text."),
@@ -99,6 +99,7 @@ pub(crate) const RESTORE: &[Flag] = &[
 #[rustfmt::skip]
 pub(crate) const SAVE: &[Flag] = &[
     ("data-dir", "", "The data directory of a stopped member."),
+    ("allow-incomplete", "false", "Exits with 0 although the member's log is missing or damaged."),
     ("help", "false", "Prints this text."),
 ];
 

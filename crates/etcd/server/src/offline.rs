@@ -10,7 +10,7 @@ use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use quorate::replica::SalvageError;
 use quorate::stored::{Salvage, Store};
 use quorate_etcd_core::snapshot::{self, Imported};
-use quorate_etcd_core::{Error, View};
+use quorate_etcd_core::{Error, View, Writer};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write, stderr, stdout};
@@ -22,7 +22,10 @@ pub(crate) fn restore(flags: &Flags) -> Result<(), Fatal> {
     let ([name], Some(dir)) = (&flags.operands[..], flags.optional("data-dir")) else {
         return Err("usage: quorate-etcd restore SNAPSHOT --data-dir DIR".into());
     };
-    let (dir, bump) = (Path::new(dir), flags.number::<u32>("bump-revision")?);
+    let bump = flags
+        .optional("bump-revision")
+        .map(|_| flags.number::<u32>("bump-revision"));
+    let (dir, bump) = (Path::new(dir), bump.transpose()?);
     let failed = |why: Fatal| format!("cannot restore {name}: {why}");
     if Path::new(name).is_dir() {
         return Err(failed("it is a directory; see `quorate-etcd save`".into()).into());
@@ -32,8 +35,18 @@ pub(crate) fn restore(flags: &Flags) -> Result<(), Fatal> {
 
     identity::check_not_of_etcd(dir)?;
     let _lock = identity::lock_directory(dir)?;
-    let origin = format!("{}-bumped-by-{bump}", hex::encode(&digest[..8]));
-    let imported = Disk::create(dir, &origin, |table| Ok(snapshot::read(file, table, bump)?));
+    let by = bump.map_or("clock".to_owned(), |bump| bump.to_string());
+    let origin = format!("{}-bumped-by-{by}", hex::encode(&digest[..8]));
+    let imported = Disk::create(dir, &origin, |table| {
+        let imported = snapshot::read(file, table, bump.unwrap_or(0))?;
+        // All members must begin with the same table, so only their log can have the time.
+        if bump.is_none() {
+            let mut writer = Writer::open(table)?;
+            writer.await_raise();
+            writer.finish();
+        }
+        Ok(imported)
+    });
     let Imported {
         summary,
         leases,
@@ -71,7 +84,8 @@ pub(crate) fn save(flags: &Flags) -> Result<(), Fatal> {
     let directory = std::path::absolute(name)?.with_file_name(".");
     let scratch = tempfile::tempdir_in(&directory);
     let scratch = scratch.map_err(|why| format!("cannot save {name}: {why}"))?;
-    let mut disk = rescue(dir.as_ref(), scratch.path())?;
+    let (mut disk, losses) = rescue(dir.as_ref(), scratch.path())?;
+    losses.iter().try_for_each(warn)?;
     let reader = disk.reader()?;
     let view = View::open(&reader)?;
     let write = || -> Result<(), Fatal> {
@@ -87,29 +101,33 @@ pub(crate) fn save(flags: &Flags) -> Result<(), Fatal> {
     };
     write().map_err(|why| format!("cannot save {name}: {why}"))?;
     let (keys, revision) = (view.summary.keys, view.summary.revision);
-    Ok(writeln!(
-        stdout(),
-        "saved revision {revision} (keys: {keys})"
-    )?)
+    writeln!(stdout(), "saved revision {revision} (keys: {keys})")?;
+    match losses.is_empty() || flags.is_on("allow-incomplete")? {
+        true => Ok(()),
+        false => Err(format!(
+            "{name} may lack acknowledged writes; --allow-incomplete accepts that"
+        )
+        .into()),
+    }
 }
 
-/// Returns a store with all the data of the member in `dir`. That is a copy in `scratch` if the member has a log.
-fn rescue(dir: &Path, scratch: &Path) -> Result<Disk, Fatal> {
+/// Returns a store with the data of the member in `dir`, and the reasons why it may be incomplete. The store is a copy in
+/// `scratch` if the member has a log.
+fn rescue(dir: &Path, scratch: &Path) -> Result<(Disk, Vec<String>), Fatal> {
     let (log, image) = (dir.join(identity::LOG), scratch.join("image"));
     let open_image = |image: &Path| -> Result<Disk, Fatal> {
         let mut disk = Disk::open(scratch)?;
         disk.import(image)?;
         Ok(disk)
     };
-    let store_alone = |why: &dyn Display| {
-        warn(format!(
-            "{why}. The snapshot has only the store, which may lack acknowledged writes"
-        ))?;
-        Disk::open(dir)
+    let store_alone = |why: &dyn Display| -> Result<_, Fatal> {
+        let loss =
+            format!("{why}. The snapshot has only the store, which may lack acknowledged writes");
+        Ok((Disk::open(dir)?, vec![loss]))
     };
     // An interrupted `--force-new-cluster` may have deleted the log already.
     if dir.join(SALVAGED).exists() {
-        return open_image(&dir.join(SALVAGED));
+        return Ok((open_image(&dir.join(SALVAGED))?, Vec::new()));
     }
     if !log.exists() {
         // Learners have no log, and neither has a restored member before its first start.
@@ -119,7 +137,7 @@ fn rescue(dir: &Path, scratch: &Path) -> Result<Disk, Fatal> {
                 | Some(Identity {
                     is_learner: true, ..
                 }),
-            ) => Disk::open(dir),
+            ) => Ok((Disk::open(dir)?, Vec::new())),
             _ => store_alone(&format_args!("{} is missing", log.display())),
         };
     }
@@ -128,13 +146,13 @@ fn rescue(dir: &Path, scratch: &Path) -> Result<Disk, Fatal> {
     };
     match Salvage::new(&log, GROUP, dir).run(Disk::open, &image) {
         Ok(salvaged) => {
-            salvaged
+            let losses = salvaged
                 .losses
                 .iter()
-                .try_for_each(|loss| warn(format!("the snapshot may be incomplete: {loss}")))?;
+                .map(|loss| format!("the snapshot may be incomplete: {loss}"));
             let disk = open_image(&image)?;
             fs::remove_dir_all(image)?;
-            Ok(disk)
+            Ok((disk, losses.collect()))
         }
         // No further attempt could get more: the member has not joined yet, or was waiting for an image.
         Err(why @ SalvageError::Nothing { .. }) => store_alone(&why),

@@ -9,6 +9,7 @@ use quorate_etcd_core::log::command::Kind;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::SystemTime;
 
 /// The image of the old cluster's data. While it exists, each start repeats the steps after its export.
 pub(crate) const SALVAGED: &str = "salvaged";
@@ -71,6 +72,14 @@ pub(crate) fn run(dir: &Path, is_forced: bool) -> Result<(), Fatal> {
 fn is_alone(dir: &Path) -> Result<bool, Fatal> {
     let members = Disk::open(dir)?.shared.state.lock().members.len();
     Ok(members <= 1 && identity::Identity::read(dir)?.is_some_and(|it| it.peers.len() == 1))
+}
+
+/// Raises the revision of a cluster that was restored or forced, unless another member has done so. Returns whether the member
+/// may serve clients.
+pub(crate) async fn raise_revision(server: &Server) -> bool {
+    let clock = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let raise = Kind::Raise(i64::try_from(clock.as_micros()).unwrap_or(0));
+    !server.summary().awaits_raise || server.apply(raise).await.is_ok()
 }
 
 /// Must be called when the member has caught up. [`is_alone`] reads only the store, and the log may have announced more members.

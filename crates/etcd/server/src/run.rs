@@ -325,6 +325,7 @@ async fn catch_up(server: &Server) -> Result<(), Fatal> {
         };
         match ready {
             Ok(()) if is_removed_learner(server) => return Err(REMOVED.into()),
+            Ok(()) if !refounding::raise_revision(server).await => {}
             Ok(()) if server.apply(publication(server)).await.is_ok() => break,
             Ok(()) => {}
             // `failure` reports these.

@@ -53,6 +53,8 @@ impl Etcd {
             let name = format!("rescued-{attempts}.db");
             let file = self.world.data(node).with_file_name(name);
             let mut command = self.offline(node, "save", &file);
+            // The survivor may be waiting for an image. The history then shows what is lost.
+            command.arg("--allow-incomplete");
             Ok((file, self.world.run(Some(node), &mut command)?))
         });
         let rest = output.strip_prefix("saved revision ");

@@ -1,6 +1,6 @@
 //! The data directory of a stopped member: `save`, `--force-new-cluster`, and etcd's view of it.
 
-use crate::members::{Client, kill, log, start, url};
+use crate::members::{Client, base64, kill, log, start, url};
 use bytes::Buf;
 use quorate::testing::simulate;
 use quorate_etcd_core::bolt;
@@ -8,12 +8,17 @@ use quorate_lockstep::Host;
 use quorate_tests::uses_simulation;
 use serde_json::json;
 use std::fs;
+use std::process::Output;
+
+fn attempt(line: &str) -> Output {
+    let mut command = crate::programs::command(env!("CARGO_BIN_EXE_quorate-etcd"));
+    command.env("QUORATE_STORE_THREADS", "1");
+    command.args(line.split(' ')).output().unwrap()
+}
 
 /// Runs a command that must succeed, and returns its output and its warnings.
 fn run(line: &str) -> (String, String) {
-    let mut command = crate::programs::command(env!("CARGO_BIN_EXE_quorate-etcd"));
-    command.env("QUORATE_STORE_THREADS", "1");
-    let output = command.args(line.split(' ')).output().unwrap();
+    let output = attempt(line);
     assert!(output.status.success(), "{line}: {output:?}");
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (text(output.stdout), text(output.stderr))
@@ -38,7 +43,7 @@ async fn lose_unsynced_writes() {
 
 #[uses_simulation]
 #[test]
-fn save_includes_the_log_or_warns_that_it_cannot() {
+fn save_includes_the_log_or_fails() {
     simulate(1, async || {
         lose_unsynced_writes().await;
         let (output, warnings) = run("save all --data-dir m1");
@@ -51,12 +56,55 @@ fn save_includes_the_log_or_warns_that_it_cannot() {
         );
 
         fs::remove_dir_all("m1/log").unwrap();
-        let (output, warnings) = run("save some --data-dir m1");
+        assert_eq!(attempt("save few --data-dir m1").status.code(), Some(1));
+        let (output, warnings) = run("save some --data-dir m1 --allow-incomplete");
         assert_eq!(output, "saved revision 2 (keys: 1)\n");
         assert!(
             warnings.contains("may lack acknowledged writes"),
             "{warnings}"
         );
+    });
+}
+
+/// Writes some revisions, and returns the first and the last one.
+async fn write_revisions() -> [i64; 2] {
+    let mut revisions = Vec::new();
+    for _ in 0..3 {
+        let put = Client(1, "")
+            .call("kv/put", json!({ "key": base64("key") }))
+            .await;
+        revisions.push(put["header"]["revision"].as_str().unwrap().parse().unwrap());
+    }
+    [revisions[0], revisions[2]]
+}
+
+#[uses_simulation]
+#[test]
+fn each_restore_of_a_file_issues_higher_revisions_and_compacts_the_earlier_ones() {
+    simulate(1, async || {
+        let mut member = start(1, 1, &[]);
+        Client(1, "").put("key", "saved").await;
+        kill(&mut member);
+        run("save file --data-dir m1");
+        member = start(1, 1, &[]);
+        let [_, mut seen] = write_revisions().await;
+        for _ in 0..2 {
+            kill(&mut member);
+            fs::remove_dir_all("m1").unwrap();
+            run("restore file --data-dir m1");
+            member = start(1, 1, &[]);
+            Client(1, "").assert_has("key", "saved").await;
+            let [first, last] = write_revisions().await;
+            assert!(first > seen, "{first} follows {seen}");
+            let past = json!({ "key": base64("key"), "revision": seen });
+            let (status, _) = Client(1, "").send("POST", "/v3/kv/range", "", past).await;
+            assert_eq!(status, 400);
+            seen = last;
+        }
+        kill(&mut member);
+        member = start(1, 1, &[]);
+        assert_eq!(write_revisions().await[0], seen + 1);
+        kill(&mut member);
     });
 }
 
@@ -92,6 +140,7 @@ fn a_forced_cluster_forgets_a_learner_that_only_the_log_has() {
         lose_unsynced_writes().await;
         let (mut member, client) = (start(1, 1, &["--force-new-cluster"]), Client(1, ""));
         client.assert_has("last", "value").await;
+        assert!(write_revisions().await[0] > 1_000_000_000);
         let list = client.call("cluster/member/list", json!({})).await;
         assert_eq!(list["members"].as_array().unwrap().len(), 1, "{list}");
         kill(&mut member);
