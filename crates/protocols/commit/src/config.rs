@@ -28,6 +28,9 @@ pub struct Config {
     pub members: Vec<NodeId>,
     /// The number of membership changes so far. If it is not zero, a transaction may involve former members.
     pub changes: u64,
+    /// Whether members can be removed, which [`Config::after_changes`] sets. The abort of a blocking transaction is then
+    /// reported only once a majority has stored it.
+    pub is_removable: bool,
     /// How long a coordinator waits for votes.
     pub vote_ticks: Ticks,
     /// How long a participant that knows the decision waits before it repeats its acknowledgement to the coordinator,
@@ -61,6 +64,7 @@ impl Config {
             consensus: paxos::Config::new(id, members.iter().copied()),
             members,
             changes: 0,
+            is_removable: false,
             vote_ticks: 100..=150,
             repeat_ticks: 50..=150,
             patience_ticks: 200..=300,
@@ -71,11 +75,13 @@ impl Config {
         }
     }
 
-    /// Returns this configuration with the number of membership changes set to `changes`, also for Paxos.
+    /// Returns this configuration for members that can change, and have changed `changes` times. Call it for the first
+    /// members too, with 0.
     #[must_use]
     pub fn after_changes(self, changes: u64) -> Self {
         Config {
             changes,
+            is_removable: true,
             consensus: self.consensus.after_changes(changes),
             ..self
         }

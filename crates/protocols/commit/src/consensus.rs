@@ -1,4 +1,4 @@
-//! The embedded Paxos machines that decide non-blocking transactions, one for each coordinator.
+//! The embedded Paxos machines that decide non-blocking transactions and confirm aborts, one for each coordinator.
 
 use crate::durable::Consensus;
 use crate::{Commit, Config, Decision, Durable, Message, Phase, Record, Timer, TxnId, Work};
@@ -58,6 +58,7 @@ impl<W: Work> Commit<W> {
         self.step_consensus(config, txn.coordinator, Event::Command(command), fx);
         let known = self.consensus.get(&txn.coordinator);
         if known.is_some_and(|part| part.state().is_released(&txn)) {
+            self.confirm_abort(config, txn, fx);
             self.on_not_open(txn, fx);
         }
         self.learn(config, txn, fx);
@@ -78,6 +79,7 @@ impl<W: Work> Commit<W> {
         let event = Event::Receive { from, message };
         self.step_consensus(config, txn.coordinator, event, fx);
         if is_released {
+            self.confirm_abort(config, txn, fx);
             self.on_not_open(txn, fx);
         }
         self.learn(config, txn, fx);
@@ -99,6 +101,7 @@ impl<W: Work> Commit<W> {
     fn learn(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let known = self.consensus.get(&txn.coordinator);
         if let Some(decision) = known.and_then(|part| part.decided(&txn).copied()) {
+            self.confirm_abort(config, txn, fx);
             self.on_learned(config, txn, decision, fx);
             self.on_decided(txn, decision, fx);
         }

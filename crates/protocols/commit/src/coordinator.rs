@@ -2,6 +2,7 @@
 //!
 //! The table of states in the crate's introduction says why each step is safe.
 
+use crate::aborts::Unconfirmed;
 use crate::config::epochs_above;
 use crate::durable::Committed;
 use crate::{
@@ -28,10 +29,11 @@ pub struct Coordinator {
     prompt: bool,
     open: BTreeMap<TxnId, Open>,
     /// Maps the caller's request id to its transaction, to recognise a repeated `Begin`. The map covers the
-    /// transactions in `open` and `ended`.
-    requests: BTreeMap<RequestId, TxnId>,
+    /// transactions in `open`, `ended` and `unconfirmed`.
+    pub(crate) requests: BTreeMap<RequestId, TxnId>,
     ended: BTreeMap<TxnId, RequestId>,
     forgotten: Option<TxnId>,
+    pub(crate) unconfirmed: Unconfirmed,
 }
 
 /// An open transaction at its coordinator.
@@ -90,6 +92,7 @@ impl Coordinator {
             requests: requests.chain(ended).collect(),
             ended: durable.ended.clone(),
             forgotten: durable.forgotten,
+            unconfirmed: Unconfirmed::default(),
             open,
         }
     }
@@ -134,6 +137,11 @@ impl Coordinator {
         &self.ended
     }
 
+    /// Whether a repeated `Begin` of `request` refers to an existing transaction.
+    pub fn has_request(&self, request: RequestId) -> bool {
+        self.requests.contains_key(&request)
+    }
+
     /// The latest committed transaction that the coordinator has forgotten.
     pub fn forgotten(&self) -> Option<TxnId> {
         self.forgotten
@@ -162,6 +170,19 @@ impl Coordinator {
         }
     }
 
+    /// The outcome that a caller may learn, which must stay true if this node is removed.
+    fn final_outcome(&self, config: &Config, txn: TxnId) -> Outcome {
+        match self.outcome(config, txn) {
+            Outcome::Aborted(_) if self.unconfirmed.covers(txn) => Outcome::Unknown,
+            outcome => outcome,
+        }
+    }
+
+    /// The number of transactions that count towards [`Config::max_coordinated`].
+    fn unfinished(&self) -> usize {
+        self.open.len() + self.unconfirmed.own.len()
+    }
+
     /// Allocates the next transaction id. For the first id of an incarnation, it also returns an `Epoch` record, which
     /// the node must persist to keep its ids unique.
     fn next(&mut self, config: &Config) -> Option<(TxnId, Option<Record>)> {
@@ -183,15 +204,16 @@ impl Coordinator {
         Some((txn, record))
     }
 
-    /// Returns the id of the earliest open transaction. If no transaction is open, returns a lower bound for the id of
-    /// the next transaction. `id` must be this node's id.
+    /// Returns the id of the earliest open transaction or unconfirmed abort. If there is none, returns a lower bound for the
+    /// id of the next transaction. `id` must be this node's id.
     fn earliest_open(&self, id: NodeId) -> TxnId {
         let next = TxnId {
             coordinator: id,
             epoch: self.epoch.saturating_add(u64::from(self.begun == 0)),
             number: self.begun.saturating_add(1),
         };
-        self.open.keys().next().copied().unwrap_or(next)
+        let open = self.open.keys().next().copied().unwrap_or(next);
+        open.min(self.unconfirmed.first().unwrap_or(next))
     }
 
     /// Moves a committed transaction from `open` to `ended`. If `ended` then holds more than `remembered` transactions,
@@ -227,7 +249,7 @@ impl<W: Work> Commit<W> {
         let participants: Vec<NodeId> = work.iter().map(|(node, _)| *node).collect();
         let rejection = if !config.are_valid_participants(&participants) {
             Some(Rejection::Invalid)
-        } else if self.coordinator.open.len() >= config.max_coordinated {
+        } else if self.coordinator.unfinished() >= config.max_coordinated {
             Some(Rejection::Busy)
         } else {
             None
@@ -280,7 +302,7 @@ impl<W: Work> Commit<W> {
         fx: &mut Fx<W>,
     ) {
         fx.output(Output::Begun { request, txn });
-        let outcome = self.coordinator.outcome(config, txn);
+        let outcome = self.coordinator.final_outcome(config, txn);
         if outcome != Outcome::Unknown {
             fx.output(Output::Finished {
                 request,
@@ -291,7 +313,7 @@ impl<W: Work> Commit<W> {
     }
 
     pub(crate) fn ask(&self, config: &Config, request: RequestId, txn: TxnId, fx: &mut Fx<W>) {
-        let outcome = self.coordinator.outcome(config, txn);
+        let outcome = self.coordinator.final_outcome(config, txn);
         fx.output(Output::Finished {
             request,
             txn,
@@ -360,7 +382,7 @@ impl<W: Work> Commit<W> {
         };
         match &mut open.stage {
             Stage::Voting(missing) if open.participants.contains(&from) => match vote {
-                Vote::No => self.abort(txn, Reason::Refused(from), fx),
+                Vote::No => self.abort(config, txn, Reason::Refused(from), fx),
                 Vote::Yes => {
                     missing.remove(&from);
                     if missing.is_empty() {
@@ -431,7 +453,8 @@ impl<W: Work> Commit<W> {
             }
             Decision::Abort => {
                 fx.persist(Record::Abandoned(txn));
-                self.abort(txn, Reason::Overtaken, fx);
+                self.abort(config, txn, Reason::Overtaken, fx);
+                self.propose_earlier_aborts(config, fx);
             }
         }
     }
@@ -470,29 +493,30 @@ impl<W: Work> Commit<W> {
 
     /// Aborts a transaction that can no longer commit. No record is needed, because the coordinator presumes an abort
     /// for any transaction that it does not know.
-    fn abort(&mut self, txn: TxnId, reason: Reason, fx: &mut Fx<W>) {
+    fn abort(&mut self, config: &Config, txn: TxnId, reason: Reason, fx: &mut Fx<W>) {
         let Some(open) = self.coordinator.open.remove(&txn) else {
             return;
         };
-        self.coordinator.requests.remove(&open.request);
-        fx.disarm(Timer::Votes(txn));
-        fx.output(Output::Finished {
-            request: open.request,
-            txn,
-            outcome: Outcome::Aborted(reason),
-        });
+        if self.is_abort_final(config, &open) {
+            self.report_abort(txn, open.request, reason, fx);
+        } else {
+            let unconfirmed = &mut self.coordinator.unconfirmed;
+            unconfirmed.own.insert(txn, (open.request, reason));
+        }
         let decision = Decision::Abort;
         let told = open.participants.into_iter();
         for node in told.filter(|node| reason != Reason::Refused(*node)) {
             fx.send(node, Message::Decided { txn, decision });
         }
+        self.propose_abort(config, txn, fx);
     }
 
     pub(crate) fn on_votes_timeout(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         match self.coordinator.stage(txn) {
-            Some(Stage::Voting(_)) => self.abort(txn, Reason::TimedOut, fx),
+            Some(Stage::Voting(_)) => self.abort(config, txn, Reason::TimedOut, fx),
             Some(Stage::Proposed) => self.propose_again(config, txn, fx),
-            Some(Stage::Committed(_)) | None => {}
+            Some(Stage::Committed(_)) => {}
+            None => self.propose_abort(config, txn, fx),
         }
     }
 
@@ -542,10 +566,16 @@ impl<W: Work> Commit<W> {
             fx.send(node, Message::Forget { txn });
         }
         if mode == Mode::NonBlocking {
-            let below = self.coordinator.earliest_open(config.id);
-            for node in &config.members {
-                fx.send(*node, Message::Release { below });
-            }
+            self.release(config, fx);
+        }
+        self.propose_earlier_aborts(config, fx);
+    }
+
+    /// Lets all members drop the Paxos state of the transactions that are over.
+    pub(crate) fn release(&self, config: &Config, fx: &mut Fx<W>) {
+        let below = self.coordinator.earliest_open(config.id);
+        for node in &config.members {
+            fx.send(*node, Message::Release { below });
         }
     }
 }

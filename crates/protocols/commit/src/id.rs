@@ -105,7 +105,8 @@ pub enum Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mode {
     /// The coordinator's log holds the decision. A commit takes two rounds of messages and two syncs, but participants
-    /// may have to wait for a crashed coordinator to restart.
+    /// may have to wait for a crashed coordinator to restart. If members [can be removed](crate::Config::is_removable), the
+    /// report of an abort needs a majority.
     Blocking,
     /// The members decide by consensus. While a majority is up, the decision does not depend on any particular node.
     NonBlocking,

@@ -73,7 +73,7 @@
 //! # States
 //!
 //! A reply waits until the records before it are durable, unless the table says "at once". An event that is not listed
-//! changes nothing. The tables assume that the coordinator is still a member.
+//! changes nothing. The tables assume that the members [never change](#membership-changes).
 //!
 //! A participant's states are those of [`Phase`]. A transaction is *settled* at a participant that has voted yes on, or
 //! durably refused, that transaction or a later one of the same coordinator.
@@ -179,8 +179,11 @@
 //! majority of the former members. A removed participant counts as having acknowledged. If the coordinator was removed,
 //! the participants decide without it (`termination.rs`).
 //!
-//! Properties: *a commit ends exactly when all remaining participants have acknowledged*; *every prepared resource
-//! receives a decision*.
+//! They commit a blocking transaction if none of them knows of an abort. So with [`Config::after_changes`], a coordinator
+//! reports such an abort only once a majority has stored it (`aborts.rs`). Until then the outcome is unknown.
+//!
+//! Properties: *a reported outcome is true*; *a commit ends exactly when all remaining participants have acknowledged*;
+//! *every prepared resource receives a decision*.
 //!
 //! # Assumptions
 //!
@@ -190,6 +193,8 @@
 //! - After a restart, a resource repeats `Prepared` for each prepared transaction whose decision it does not know. If
 //!   the crash has lost the node's vote, the node durably refuses the transaction before the resource undoes it. The
 //!   refusal prevents a yes vote if the prepare request arrives again.
+//! - A copy of that request may also arrive before the repeated vote. A resource answers a request for a transaction that
+//!   it has prepared with another yes. It must not prepare the work a second time, which could follow the commit.
 //! - A resource is lost together with its member's disk. For a resource that can outlive its member, use [`external`].
 //! - Members are not Byzantine. A node ignores invalid messages, and does not panic on them. Property: *an invalid
 //!   message has no effect*.
@@ -199,6 +204,7 @@
     reason = "the introduction links private functions, so that rustdoc checks their names"
 )]
 
+mod aborts;
 mod compact;
 mod config;
 mod consensus;
@@ -284,8 +290,11 @@ impl<W: Work> Commit<W> {
         };
         commit.recover_consensus(config, durable, fx);
         commit.resume_participant(config, fx);
+        commit.adopt_aborts_of_removed(config, fx);
+        commit.doubt_earlier_aborts(config);
         commit.end_acknowledged(config, fx);
         commit.resume_proposals(config, fx);
+        commit.propose_earlier_aborts(config, fx);
         commit
     }
 

@@ -137,7 +137,8 @@ pub enum Output<W> {
         txn: TxnId,
         outcome: Outcome,
     },
-    /// Asks the resource to prepare `work`, and to answer with [`Command::Prepared`].
+    /// Asks the resource to prepare `work`, and to answer with [`Command::Prepared`]. A resource that has `txn` prepared
+    /// already only repeats its yes vote.
     ///
     /// Properties: *each resource gets its own work*; *a committed transaction is not prepared again*.
     Prepare {

@@ -5,9 +5,9 @@
 //! that has decided answers with the decision. A participant that has not voted yes aborts the transaction.
 //!
 //! If all remaining participants are uncertain, the decision cannot be recovered. They then **commit**, because the
-//! coordinator may already have reported a commit to its caller. This is a risk: the coordinator may instead have
-//! aborted just before its removal, because a vote was late or because another removed participant voted no. The
-//! machine in [`external`](crate::external) does not take this risk.
+//! coordinator may already have reported a commit to its caller. It has not reported an abort, because
+//! they would have found that among the members (`aborts.rs`). But it may have decided to abort, because a vote was late or
+//! because a removed participant voted no. The machine in [`external`](crate::external) does not take this risk.
 //!
 //! The remaining participants still agree with each other. A participant passes an abort to its resource only once the
 //! abort is durable in its log, so it is never uncertain afterwards. For these transactions the checker therefore requires

@@ -6,8 +6,9 @@
 //! that was created before it is refused. An unknown id that was created later was never executed: its transaction
 //! would be after the horizon, and so be remembered.
 //!
-//! After a restart, committed transactions are recovered from the disk. An open transaction without a commit record
-//! never commits.
+//! After a restart, committed transactions are recovered from the disk. The participants may still commit one without a
+//! commit record if this member is removed. So an unknown id from before the restart counts as open, until the machine has
+//! confirmed the aborts of that time.
 
 use crate::TransactionId;
 use crate::id::Mark;
@@ -92,6 +93,8 @@ struct Table {
     horizon: Mark,
     /// Of what was begun, the latest.
     last: Mark,
+    /// An unknown id that was created before this mark may belong to a transaction that can still commit.
+    doubtful_below: Mark,
     stopped: bool,
 }
 
@@ -134,6 +137,23 @@ impl Callers {
                 }
             }
         }
+    }
+
+    /// Treats the unknown ids that were created so far as open, or ends that.
+    pub(crate) fn doubt_earlier_ids(&self, is_in_doubt: bool) {
+        let mut table = self.0.lock();
+        table.doubtful_below = match is_in_doubt {
+            true => table.last,
+            false => Mark::default(),
+        };
+    }
+
+    /// Whether `id` may belong to a transaction that a restart has lost, and that can still commit.
+    pub(crate) fn is_doubtful(&self, id: TransactionId) -> bool {
+        let table = self.0.lock();
+        (table.horizon..table.doubtful_below).contains(&id.since)
+            && !table.known.contains_key(&id.request())
+            && !table.stopped
     }
 
     /// Forgets everything: this member is a new one, all of whose transactions are after `epoch`.
@@ -197,6 +217,7 @@ impl Callers {
             Some(Known::Ended(outcome)) => TransactionStatus::Ended(outcome.clone()),
             Some(Known::Open(_)) => TransactionStatus::Open,
             None if id.since < table.horizon => TransactionStatus::Forgotten,
+            None if id.since < table.doubtful_below || table.stopped => TransactionStatus::Open,
             None => TransactionStatus::NotKnown,
         }
     }
@@ -245,6 +266,11 @@ impl Callers {
     /// This member is none any more: nobody learns here what becomes of open transactions.
     pub(crate) fn leave(&self) {
         for request in self.waiting() {
+            // The participants may commit it, so its id must not look unused.
+            let mut table = self.0.lock();
+            table.last.number = table.last.number.saturating_add(1);
+            table.horizon = table.last;
+            drop(table);
             self.refused(request, RunError::Unknown);
         }
     }

@@ -117,7 +117,7 @@ pub type MemberLogs<'a, W> = (&'a views::Config<Commit<W>>, &'a [PathBuf]);
 
 /// The transactions that `members` have recorded, ordered by identifier.
 ///
-/// If the logs have aborts of a release before 0.9, they are read with the [default configuration](crate::member_config).
+/// If the logs have aborts or restarts of a release up to 0.9, they are read with the [default configuration](crate::member_config).
 ///
 /// # Errors
 ///
@@ -147,17 +147,17 @@ fn read<W: Work + Wire>(members: &[MemberLogs<'_, W>]) -> Result<Recorded, Diver
     Ok(recorded)
 }
 
-/// Reads logs of which some are from a release before 0.9. Returns `None` if no log seems to be.
+/// Reads logs of which some are from a release up to 0.9. Returns `None` if no log seems to be.
 fn read_with_earlier<W: Work + Wire>(
     members: &[MemberLogs<'_, W>],
 ) -> Option<Result<Recorded, Divergence>> {
     let (mut recorded, mut has_earlier) = (Recorded::default(), false);
     for &(config, logs) in members {
         let history = History::<W>::new(config.id, config.founders.iter().copied(), logs);
-        let earlier_moments = history.best_attempt().earlier_moments;
-        has_earlier |= earlier_moments > 0;
+        let ends = history.best_attempt().ends;
+        has_earlier |= ends.iter().any(|end| *end > 0);
         let mut reader = Reader::new(config.id, &mut recorded);
-        let attempt = history.attempt(earlier_moments, &mut |moment| reader.read(moment));
+        let attempt = history.attempt(ends, &mut |moment| reader.read(moment));
         if let Err(divergence) = attempt.result {
             return has_earlier.then_some(Err(divergence));
         }

@@ -24,6 +24,9 @@
 //! sync of its own. Transactions that run at the same time share all of them. The second round, which tells the
 //! participants, comes after the caller's answer; locks are held until it has arrived.
 //!
+//! With a store that does not [outlive its member](Participant::outlives_member), the report of a blocking transaction's abort
+//! waits for a round of consensus, so that the abort survives the removal of its coordinator.
+//!
 //! # Guarantees
 //!
 //! - A reported outcome is always the true one. If it cannot be determined, it is reported as unknown.

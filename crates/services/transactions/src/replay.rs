@@ -1,7 +1,7 @@
-//! The replay of a member's event logs, of which the first ones may be from a release before 0.9.
+//! The replay of a member's event logs, of which the first ones may be from earlier releases.
 //!
-//! Those releases passed an abort to the store before it was durable, so their steps have other effects. A log does not name
-//! its release, but there are no downgrades: the logs of earlier releases come first.
+//! Releases before 0.9 passed an abort to the store before it was durable, and 0.9 reported one without a majority. So their
+//! steps have other effects. A log does not name its release, but there are no downgrades: the logs of earlier releases come first.
 
 use bytes::Bytes;
 use quorate::Wire;
@@ -13,13 +13,13 @@ use quorate_commit::{self as commit, Commit, Work};
 use std::convert::identity;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Replays the event logs of member `id`, in the order of its starts. `founders` is empty for a member that joined later.
 ///
 /// Unlike [`quorate::protocol::driver::replay()`] with [`member_config`](crate::member_config), this also accepts the aborts of releases
-/// before 0.9, and of a store that [outlives its member](crate::Participant::outlives_member). It then logs a warning that names the
-/// last such log.
+/// up to 0.9, and of a store that [outlives its member](crate::Participant::outlives_member). It logs a warning that names the last
+/// log whose aborts did not wait for the disk.
 ///
 /// # Errors
 ///
@@ -34,18 +34,26 @@ pub fn replay(
         .result
 }
 
+/// The releases with different effects, as indexes of [`Ends`].
+const BEFORE_0_9: usize = 0;
+const RELEASE_0_9: usize = 1;
+const CURRENT: usize = 2;
+
+/// For each earlier release, the number of moments that it or an older one has recorded.
+pub(crate) type Ends = [u64; CURRENT];
+
 /// The event logs of a member with the default configuration.
 pub(crate) struct History<'a, W: Work> {
     config: views::Config<Replayed<W>>,
-    /// Whether a machine that starts now has the effects of a release before 0.9.
-    is_earlier: Arc<AtomicBool>,
+    /// The release whose effects a machine has that starts now.
+    release: Arc<AtomicUsize>,
     logs: &'a [PathBuf],
 }
 
 /// One replay of a [`History`].
 pub(crate) struct Attempt {
-    /// The number of moments, from the first, that were attributed to a release before 0.9.
-    pub(crate) earlier_moments: u64,
+    /// The moments that were attributed to earlier releases.
+    pub(crate) ends: Ends,
     pub(crate) result: Result<ReplayReport, Divergence>,
     /// The number of moments that matched the recording.
     matched: u64,
@@ -61,33 +69,42 @@ impl<'a, W: Work + Wire> History<'a, W> {
         founders: impl IntoIterator<Item = NodeId>,
         logs: &'a [PathBuf],
     ) -> Self {
-        let is_earlier = Arc::new(AtomicBool::new(false));
-        let (current, flag) = (crate::member_config(id, founders), is_earlier.clone());
-        let within = move |view: &View| ((current.within)(view), flag.load(Relaxed));
+        let release = Arc::new(AtomicUsize::new(CURRENT));
+        let (current, shared) = (crate::member_config(id, founders), release.clone());
+        let within = move |view: &View| {
+            let (mut config, release) = ((current.within)(view), shared.load(Relaxed));
+            config.is_removable = release == CURRENT;
+            (config, release == BEFORE_0_9)
+        };
         let config = views::Config::<Replayed<W>> {
             learn: |(config, _), durable, peer| commit::take_over(config, durable, peer),
             ..views::Config::new(id, current.founders, within)
         };
         History {
             config,
-            is_earlier,
+            release,
             logs,
         }
     }
 
-    /// Returns the attempt that matches most of the recording. It attributes to an earlier release no log, all logs, or the logs
-    /// before the first one that cannot be from such a release.
+    /// Returns the attempt that matches most of the recording. It tries ever older releases for the first log, and keeps each
+    /// release until the log that cannot be from it.
     pub(crate) fn best_attempt(&self) -> Attempt {
-        let mut best = self.attempt(0, &mut drop);
-        let mut earlier_moments = u64::MAX;
-        for _ in 0..2 {
-            if !matches!(best.result, Err(Divergence::Effects { .. })) {
-                break;
-            }
-            let next = self.attempt(earlier_moments, &mut drop);
-            earlier_moments = next.before_last_start;
-            if next.matched > best.matched {
-                best = next;
+        let mut best = self.attempt([0; CURRENT], &mut drop);
+        for oldest in [RELEASE_0_9, BEFORE_0_9] {
+            let mut ends = [0; CURRENT];
+            ends[oldest..].fill(u64::MAX);
+            for newest in oldest..=CURRENT {
+                if !matches!(best.result, Err(Divergence::Effects { .. })) {
+                    break;
+                }
+                let next = self.attempt(ends, &mut drop);
+                if let Some(end) = ends.get_mut(newest) {
+                    *end = next.before_last_start;
+                }
+                if next.matched > best.matched {
+                    best = next;
+                }
             }
         }
         if let Some(last) = self.logs[..best.earlier_logs].last() {
@@ -103,18 +120,19 @@ impl<'a, W: Work + Wire> History<'a, W> {
     /// Replays the logs, and passes each moment to `each`.
     pub(crate) fn attempt(
         &self,
-        earlier_moments: u64,
+        ends: Ends,
         each: &mut dyn FnMut(Moment<Views<Replayed<W>>>),
     ) -> Attempt {
         let mut replayer = Replayer::<Views<Replayed<W>>>::new(&self.config, self.logs);
         let (mut matched, mut before_last_start, mut earlier_logs) = (0, 0, 0);
         let result = loop {
-            self.is_earlier.store(matched < earlier_moments, Relaxed);
+            let release = ends.iter().position(|end| matched < *end);
+            self.release.store(release.unwrap_or(CURRENT), Relaxed);
             match replayer.advance() {
                 Ok(Some(moment)) => {
                     if let Moment::Started { .. } = moment {
                         before_last_start = matched;
-                        if matched < earlier_moments {
+                        if release == Some(BEFORE_0_9) {
                             let (file, _) = replayer.place();
                             let index = self.logs.iter().position(|one| one == file);
                             earlier_logs = index.map_or(0, |index| index + 1);
@@ -128,7 +146,7 @@ impl<'a, W: Work + Wire> History<'a, W> {
             }
         };
         Attempt {
-            earlier_moments,
+            ends,
             result,
             matched,
             before_last_start,

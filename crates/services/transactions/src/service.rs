@@ -23,6 +23,9 @@ use tonic::{Code, Request, Response, Status};
 /// How long a caller is kept waiting for an outcome. A transaction that can be decided has been by then.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// How long a query waits for a restarted coordinator to confirm its earlier aborts: a few rounds and syncs.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// How long a read waits for the outcome of a transaction: longer than the votes may take, and shorter than a client's attempt.
 const READ_TIMEOUT: Duration = Duration::from_millis(1800);
 
@@ -270,6 +273,12 @@ impl Rpc for TransactionsService {
     ) -> Result<Response<proto::OutcomeResponse>, Status> {
         self.check_cluster(&request)?;
         let id = id(request.into_inner().id)?;
+        // After the timeout, the transaction is reported as open.
+        let _ = timeout(
+            CONFIRM_TIMEOUT,
+            self.transactions()?.await_earlier_aborts(id),
+        )
+        .await;
         let (outcome, reason) = match self.transaction_status(id)? {
             TransactionStatus::Ended(outcome) => to_proto(outcome),
             TransactionStatus::Open => (proto::Outcome::Open, String::new()),

@@ -20,10 +20,12 @@ use quorate::task;
 use quorate::{GroupId, Node, NodeId};
 use quorate_commit::external::{self, External};
 use quorate_commit::{self as commit, Command, Config, Decision, Mode, RequestId, TxnId};
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 /// The groups that transactions use on a node; the same on all members.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +72,7 @@ struct Inner {
 }
 
 /// The configuration of a member's [machine](crate::Member), as needed for a replay of its event log. `founders` is empty for
-/// a member that joined later. Logs of releases before 0.9 need [`replay`](crate::replay()).
+/// a member that joined later. Logs of 0.9 and earlier releases need [`replay`](crate::replay()).
 pub fn member_config(
     id: NodeId,
     founders: impl IntoIterator<Item = NodeId>,
@@ -109,7 +111,10 @@ fn running_config(
 }
 
 /// The interval at which a member that stops looks whether its open transactions have ended.
-const FINISH_POLL: std::time::Duration = std::time::Duration::from_millis(5);
+const FINISH_POLL: Duration = Duration::from_millis(5);
+
+/// The interval at which a member that has started looks whether its earlier aborts are confirmed.
+const CONFIRM_POLL: Duration = Duration::from_millis(20);
 
 impl Transactions {
     /// Starts this member's part, with `participant` for the work that is for this member. Must be called within a
@@ -177,6 +182,9 @@ impl Transactions {
         let recovered = |durable: &views::Durable<External<Bytes>>| {
             voted.extend(durable.part.votes.keys());
             outputs.callers.recover(&durable.part);
+            outputs
+                .callers
+                .doubt_earlier_ids(!outlives_member && durable.part.epoch > 0);
             if let Some(view) = durable.view.clone() {
                 outputs.members.follow(view);
             }
@@ -301,6 +309,7 @@ impl Transactions {
             // The transaction may have run before the records were lost, and its id does not show that.
             return Err(RunError::Forgotten);
         };
+        self.await_earlier_aborts(id).await?;
         if self.is_away() && self.transaction_status(id) == TransactionStatus::NotKnown {
             return Err(RunError::Away);
         }
@@ -325,6 +334,17 @@ impl Transactions {
         };
         // An error means that the node has stopped.
         end(outcome.await.unwrap_or(Err(RunError::Unknown)))
+    }
+
+    /// Waits while an attempt with `id` from before this member's start could still commit.
+    pub(crate) async fn await_earlier_aborts(&self, id: TransactionId) -> Result<(), RunError> {
+        while self.0.callers.is_doubtful(id) {
+            if self.is_away() {
+                return Err(RunError::Unknown);
+            }
+            sleep(CONFIRM_POLL).await;
+        }
+        Ok(())
     }
 
     fn begin(
@@ -510,7 +530,7 @@ fn finish_before_shutdown(
             // New transactions go to other members. An open one would keep its keys locked until this member returns.
             members.hand_over();
             while callers.open() > 0 {
-                tokio::time::sleep(FINISH_POLL).await;
+                sleep(FINISH_POLL).await;
             }
         })
     });
@@ -525,39 +545,42 @@ fn keep_until_shutdown(node: &Node, group: GroupId, instructions: Arc<Instructio
     });
 }
 
-/// Ends transactions of callers that were lost with a change of the members: a machine that has stopped for it takes none, and forgets those
-/// that it had not decided to commit. `entered` changes whenever the member has followed a change.
+/// Ends the transactions of callers that were lost with a restart or a change of the members: a machine that has stopped for
+/// a change takes none, and forgets those that it had not decided to commit. `entered` changes after each change.
 ///
-/// The machine is looked at once it has stepped everything that it was handed before. So what it does not know then, it will never commit.
+/// The machine is looked at once it has stepped everything that it was handed before. So a request that it does not know
+/// then never commits, if its earlier aborts are confirmed.
 async fn end_lost(
     handle: Handle<Running>,
     callers: Arc<Callers>,
     handing: Arc<Mutex<()>>,
     mut entered: watch::Receiver<u64>,
 ) {
-    while entered.changed().await.is_ok() {
-        let waiting = {
-            let _handing = handing.lock();
-            callers.waiting()
-        };
-        let Ok(known) = handle.look(requests).await else {
-            return; // the group has stopped
-        };
-        let lost = waiting.into_iter();
-        callers.lost(lost.filter(|request| !known.contains(request)));
+    let mut waiting = Vec::new();
+    loop {
+        let mut unknown: Vec<RequestId> = waiting.clone();
+        let lost = handle.look(move |member| {
+            let coordinator = member.machine()?.commit().coordinator();
+            unknown.retain(|request| !coordinator.has_request(*request));
+            Some((coordinator.has_confirmed_earlier_aborts(), unknown))
+        });
+        match lost.await {
+            Ok(Some((true, lost))) => {
+                callers.lost(lost);
+                callers.doubt_earlier_ids(false);
+            }
+            Ok(Some((false, _))) => {
+                sleep(CONFIRM_POLL).await;
+                continue;
+            }
+            // This node is not a member, so it does not learn the outcomes.
+            Ok(None) => {}
+            Err(_) => return, // the group has stopped
+        }
+        if entered.changed().await.is_err() {
+            return;
+        }
+        let _handing = handing.lock();
+        waiting = callers.waiting();
     }
-}
-
-/// The requests that the machine knows.
-fn requests(member: &Running) -> HashSet<RequestId> {
-    let coordinator = member
-        .machine()
-        .map(|machine| machine.commit().coordinator());
-    let open = coordinator
-        .into_iter()
-        .flat_map(|one| one.open().map(|(_, open)| open.request));
-    let ended = coordinator
-        .into_iter()
-        .flat_map(|one| one.ended().values().copied());
-    open.chain(ended).collect()
 }

@@ -6,6 +6,9 @@
 //!
 //! A node that cannot learn the decision reports the transaction as *unresolved*, and a simulated operator decides it.
 //! The operator commits if the caller or a resource has received a commit, and aborts otherwise.
+//!
+//! In a *forced removal*, node 3 is an initial member too, and resources do not outlive their members. Nodes 2 and 3 continue
+//! without the coordinator, which may not notice that, and still answers its caller.
 
 use crate::{CALLERS, Surroundings, resource_of};
 use quorate_commit::external::{self, External};
@@ -35,6 +38,9 @@ const OPERATOR: u8 = 4;
 /// just one change.
 const SETTLED: &str = "settled views";
 
+/// A caller and a resource of a remaining member never receive different decisions.
+const TRUE_OUTCOME: &str = "a reported outcome is true";
+
 /// The role that the member to be replaced has in the transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
@@ -47,6 +53,10 @@ enum Role {
 #[derive(Clone, Copy)]
 struct Plan {
     lost: Role,
+    /// Whether the coordinator is removed by force instead of being replaced.
+    is_forced: bool,
+    /// The maximum number of outcome queries.
+    questions: u8,
     mode: Mode,
     /// How many committed transactions a coordinator still remembers after all participants have acknowledged them.
     remembered: usize,
@@ -59,17 +69,39 @@ struct Plan {
 pub fn scope(scope: Scope) -> Vec<ReplacementModel> {
     let calm = |lost| Plan {
         lost,
+        is_forced: false,
+        questions: 0,
         mode: Mode::Blocking,
         remembered: 1,
         refusals: 0,
         crashes: 0,
         duplications: 0,
     };
+    let forced = Plan {
+        is_forced: true,
+        ..calm(Role::Coordinator)
+    };
     let quick = [
+        ("a forced removal", forced),
         ("a participant", calm(Role::Participant)),
         ("a coordinator that takes part", calm(Role::Both)),
     ];
     let ci = [
+        (
+            "a forced removal, a crash and a query",
+            Plan {
+                crashes: 1,
+                questions: 1,
+                ..forced
+            },
+        ),
+        (
+            "a forced removal and consensus",
+            Plan {
+                mode: Mode::NonBlocking,
+                ..forced
+            },
+        ),
         (
             "a coordinator that takes no part, and a duplicate",
             Plan {
@@ -128,7 +160,8 @@ pub struct World {
     unresolved: BTreeSet<(NodeId, TxnId)>,
     has_resolved: bool,
     has_settled: bool,
-    /// The decision that node 3 has sent to the lost member's resource after replacing that member.
+    /// The decision that node 3 has sent to the lost member's resource after replacing that member. In a forced removal, the
+    /// decision that the participant has sent to its resource after the announcement.
     inherited: Option<Decision>,
 }
 
@@ -140,12 +173,18 @@ impl ReplacementModel {
                     remembered: plan.remembered,
                     ..commit::Config::new(id, view.names())
                 };
-                external::Config::new(config.after_changes(view.number))
+                let mut config = external::Config::new(config.after_changes(view.number));
+                config.outlives_member = !plan.is_forced;
+                config
             };
-            let founders = [COORDINATOR, OTHER].into_iter();
+            let founders = match (plan.is_forced, id) {
+                (true, _) => &NODES[..],
+                (false, SUCCESSOR) => &[],
+                (false, _) => &[COORDINATOR, OTHER],
+            };
             views::Config {
                 learn: external::take_over,
-                ..views::Config::new(id, founders.filter(|_| id != SUCCESSOR), within)
+                ..views::Config::new(id, founders.iter().copied(), within)
             }
         };
         let mut own = vec![
@@ -158,9 +197,14 @@ impl ReplacementModel {
             ("events during a sync", 0),
             ("requests and timeouts during the replacement", 0),
         ];
-        own.extend((plan.mode == Mode::NonBlocking).then_some(("consensus retransmissions", 0)));
+        let has_consensus = plan.mode == Mode::NonBlocking || plan.is_forced;
+        own.extend(has_consensus.then_some(("consensus retransmissions", 0)));
+        own.extend((plan.is_forced).then_some(("outcome queries", plan.questions.into())));
         ReplacementModel {
-            name: format!("a resource outlives {name}"),
+            name: match plan.is_forced {
+                true => name.to_owned(),
+                false => format!("a resource outlives {name}"),
+            },
             plan,
             configs: NODES.map(config),
             bounds: Bounds {
@@ -200,16 +244,31 @@ impl ReplacementModel {
         if node == SUCCESSOR { self.lost() } else { node }
     }
 
+    /// Returns whether the change is complete: node 3, the successor, has durably entered the new view. In a forced removal,
+    /// the participant has.
+    fn has_changed(&self, state: &Found) -> bool {
+        let id = if self.plan.is_forced {
+            OTHER
+        } else {
+            SUCCESSOR
+        };
+        node(state, id).durable().number() > 0
+    }
+
     /// Returns the operator's next command for replacing the lost member, if any.
     ///
     /// The operator first announces the new membership to the lost member. That member leaves and erases its state, which
     /// reduces the number of states to check. The operator then announces it to node 3, which becomes a member. The
     /// remaining member needs no command, because it learns of the change when node 3 asks it for records.
+    ///
+    /// A forced removal is announced only to the participant.
     fn next_change(&self, state: &Found) -> Option<Request<Member>> {
         let (lost, kept) = self.lost_and_kept();
         let has_heard = |id| node(state, id).durable().heard_of() > 0;
         let node = match state.clients().is_replaced {
+            false if self.plan.is_forced => kept,
             false => lost,
+            true if self.plan.is_forced => return None,
             true if has_heard(lost) && !has_heard(SUCCESSOR) => SUCCESSOR,
             true => return None,
         };
@@ -247,6 +306,15 @@ impl ReplacementModel {
         };
         let Plan { lost, mode, .. } = self.plan;
         let mut all = Vec::new();
+        if self.plan.is_forced {
+            let name = "the participant learns of a reported abort after the removal";
+            all.push(Property::sometimes(name, |state: &Found, _| {
+                let world = state.clients();
+                world.inherited == Some(Decision::Abort)
+                    && world.surroundings.callers()[0].answers.aborted
+            }));
+            return all;
+        }
         if lost != Role::Coordinator {
             let name = "the successor learns of a commit from another member";
             all.push(Property::sometimes(name, inherits(Decision::Commit)));
@@ -272,11 +340,6 @@ fn node(state: &Found, id: NodeId) -> &quorate_model::Node<Member> {
 /// Returns the two-phase commit machine of node `id`, if that node is up and a member.
 fn machine(state: &Found, id: NodeId) -> Option<&External<()>> {
     node(state, id).machine()?.machine()
-}
-
-/// Returns whether the replacement is complete: node 3, the successor, has durably recorded that it is a member.
-fn has_successor(state: &Found) -> bool {
-    node(state, SUCCESSOR).durable().number() > 0
 }
 
 fn part(client: u8, node: NodeId, command: external::Command<()>) -> Request<Member> {
@@ -347,7 +410,15 @@ impl Protocol for ReplacementModel {
             return out.push(part(CALLERS, COORDINATOR, external::Command::Commit(begin)));
         }
         out.extend(self.next_change(state));
-        if world.is_replaced && !has_successor(state) {
+        if let Some(txn) = world.surroundings.callers()[0].txn
+            && world.surroundings.questions() < self.plan.questions
+            && state.spent().crashes > 0
+        {
+            let request = RequestId(0);
+            let ask = external::Command::Commit(commit::Command::Ask { request, txn });
+            out.push(part(CALLERS, COORDINATOR, ask));
+        }
+        if world.is_replaced && !self.has_changed(state) {
             return;
         }
         self.resource_requests(state, out);
@@ -376,7 +447,7 @@ impl Protocol for ReplacementModel {
     }
 
     fn output(&self, world: &mut World, from: NodeId, output: &views::Output<External<()>>) {
-        if world.is_replaced && from == self.lost() {
+        if world.is_replaced && from == self.lost() && !self.plan.is_forced {
             return;
         }
         match output {
@@ -392,7 +463,7 @@ impl Protocol for ReplacementModel {
                     _ => return,
                 };
                 world.unresolved.remove(&(from, txn));
-                if from == SUCCESSOR {
+                if from == SUCCESSOR || (self.plan.is_forced && world.is_replaced) {
                     world.inherited = Some(decision);
                 }
             }
@@ -407,7 +478,7 @@ impl Protocol for ReplacementModel {
     fn fires(&self, state: &Found, _: NodeId, timer: views::Timer<Timer>) -> bool {
         match timer {
             views::Timer::Part(Timer::Votes(_)) => !state.clients().is_replaced,
-            views::Timer::Part(Timer::Waiting(_)) => has_successor(state),
+            views::Timer::Part(Timer::Waiting(_)) => self.has_changed(state),
             views::Timer::Part(Timer::Consensus { .. }) | views::Timer::Fetch => false,
         }
     }
@@ -431,8 +502,13 @@ impl Protocol for ReplacementModel {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
+        let agreement = if self.plan.is_forced {
+            TRUE_OUTCOME
+        } else {
+            AC1
+        };
         let mut all = vec![
-            Property::always_because(AC1, |state: &Found, _| {
+            Property::always_because(agreement, |state: &Found, _| {
                 let surroundings = &state.clients().surroundings;
                 let mut resources = surroundings.resources();
                 let changed = resources.find(|(.., resource)| resource.contradicted);
@@ -457,7 +533,12 @@ impl Protocol for ReplacementModel {
 
     fn about(&self) -> String {
         let lost = self.lost();
-        format!("During a transaction, {SUCCESSOR} replaces {lost} and takes over its resource.")
+        match self.plan.is_forced {
+            true => format!("During a transaction, {lost} is removed without being asked."),
+            false => format!(
+                "During a transaction, {SUCCESSOR} replaces {lost} and takes over its resource."
+            ),
+        }
     }
 
     fn display_clients(&self, world: &World) -> String {

@@ -127,19 +127,13 @@ fn told(state: &Found) -> impl Iterator<Item = (NodeId, TxnId, Decision)> {
     })
 }
 
-/// What callers were told and must hold: every commit; an abort only if consensus decides, as a coordinator that leaves takes the others with it.
+/// The outcomes that callers have received.
 fn reported(state: &Found) -> Vec<(TxnId, Decision)> {
     let reported = state.clients().outputs().filter_map(|output| match output {
-        Output::Part(commit::Output::Finished {
-            request,
-            txn,
-            outcome,
-        }) => match outcome {
+        Output::Part(commit::Output::Finished { txn, outcome, .. }) => match outcome {
             Outcome::Committed => Some((*txn, Decision::Commit)),
-            Outcome::Aborted(_) if mode(request.0) == Mode::NonBlocking => {
-                Some((*txn, Decision::Abort))
-            }
-            _ => None,
+            Outcome::Aborted(_) => Some((*txn, Decision::Abort)),
+            Outcome::Unknown => None,
         },
         _ => None,
     });

@@ -2,9 +2,10 @@
 //! decisions, whenever the participant crashes.
 
 use quorate_commit::{
-    Command, Commit, Config, Decision, Durable, Message, Mode, Output, Timer, TxnId, Vote,
+    Command, Commit, Config, Decision, Durable, Message, Mode, Output, Record, Timer, TxnId, Vote,
 };
 use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, NodeId, Promise};
+use quorate_paxos as paxos;
 
 const COORDINATOR: NodeId = NodeId(1);
 const PARTICIPANT: NodeId = NodeId(2);
@@ -95,7 +96,7 @@ impl Participant {
 
     fn remove_coordinator(&mut self) {
         self.sync();
-        self.config = Config::new(PARTICIPANT, [PARTICIPANT]);
+        self.config = Config::new(PARTICIPANT, [PARTICIPANT]).after_changes(1);
         self.crash();
     }
 
@@ -152,6 +153,34 @@ fn a_decision_to_abort_that_a_crash_loses_has_not_reached_the_resource() {
     node.vote_yes();
     node.crash();
     assert_eq!(node.finish(), [Decision::Commit]);
+}
+
+/// Another participant may have committed because this one was uncertain in the first view without the coordinator.
+#[test]
+fn a_stored_abort_counts_only_at_the_first_start_without_the_coordinator() {
+    let end_of_epoch = TxnId {
+        number: u64::MAX,
+        ..TXN
+    };
+    let (next, value) = (TxnId { number: 2, ..TXN }, Decision::Abort);
+    let decided = |key| paxos::Record::Decided { key, value };
+    for (record, decision) in [
+        (decided(TXN), Decision::Abort),
+        (decided(end_of_epoch), Decision::Abort),
+        (paxos::Record::Released { below: next }, Decision::Abort),
+        (decided(next), Decision::Commit),
+    ] {
+        for is_late in [false, true] {
+            let mut node = Participant::uncertain();
+            if is_late {
+                node.remove_coordinator();
+                node.sync();
+            }
+            Commit::<()>::apply(&mut node.disk, &Record::Consensus(record.clone()));
+            let expected = if is_late { Decision::Commit } else { decision };
+            assert_eq!(node.finish(), [expected], "{record:?}");
+        }
+    }
 }
 
 /// `quorate-views` restarts the machine in a new view before the records of that change are durable, so whatever depends

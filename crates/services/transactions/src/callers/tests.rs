@@ -140,6 +140,20 @@ fn a_restart_knows_what_was_committed_and_what_may_have_been_forgotten() {
 }
 
 #[test]
+fn an_open_transaction_does_not_look_unused_after_its_member_has_left_or_stopped() {
+    let callers = recovered(&Durable::default());
+    let open = id(&callers, 1);
+    assert!(matches!(callers.admit(open), Ok(Admission::New(_))));
+    callers.leave();
+    let status = |id| callers.transaction_status(id);
+    assert_eq!(status(open), TransactionStatus::Forgotten);
+    let unused = id(&callers, 2);
+    assert_eq!(status(unused), TransactionStatus::NotKnown);
+    callers.stop();
+    assert_eq!(status(unused), TransactionStatus::Open);
+}
+
+#[test]
 fn what_is_open_is_limited_and_a_refusal_leaves_nothing() {
     let callers = recovered(&Durable::default());
     for nonce in 0..OPEN_MAX as u64 {

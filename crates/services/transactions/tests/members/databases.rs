@@ -9,21 +9,25 @@ use quorate_transactions::proto::ClearRequest;
 use quorate_transactions::proto::contradictions_server::Contradictions as _;
 use quorate_transactions::{
     ContradictionsService, Decision, Done, Mode, Options, Outcome, Participant, ParticipantError,
-    ResolveError, RunError, Transactions, TxnId, Voter, WORK_BYTES_MAX,
+    ResolveError, RunError, TransactionId, TransactionStatus, Transactions, TxnId, Voter,
+    WORK_BYTES_MAX,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
+const THREE: NodeId = NodeId(3);
 
 #[derive(Default)]
 struct Contents {
     prepared: BTreeMap<TxnId, Bytes>,
     decided: Vec<(Bytes, Decision)>,
     prepare_time: Duration,
+    /// Whether the database is lost with its member, like the embedded store.
+    is_local: bool,
     /// Whether decisions are lost on their way to the database.
     is_cut_off: bool,
     is_down: bool,
@@ -51,6 +55,10 @@ impl Database {
 }
 
 impl Participant for Database {
+    fn outlives_member(&self) -> bool {
+        !self.0.lock().is_local
+    }
+
     fn in_doubt(&mut self) -> Vec<TxnId> {
         self.0.lock().prepared.keys().copied().collect()
     }
@@ -248,6 +256,74 @@ fn a_transaction_that_a_lost_coordinator_has_aborted_is_reported_and_not_committ
         assert_eq!(bank.finding(TWO, "transaction_unresolved"), None);
         let again = bank.at(TWO).resolve(txn, Decision::Commit).await;
         assert_eq!(again, Err(ResolveError::NotUnresolved));
+    });
+}
+
+/// Longer than all timeouts of a transaction.
+const LONG: Duration = Duration::from_secs(5);
+
+impl Bank {
+    /// Starts a bank with local databases, and a transfer whose coordinator is isolated while member 2 prepares.
+    async fn with_isolated_coordinator() -> (Self, TransactionId) {
+        let local = |id| {
+            let contents = Contents {
+                is_local: true,
+                prepare_time: Duration::from_millis(500),
+                ..Contents::default()
+            };
+            (id, Database(Arc::new(Mutex::new(contents))))
+        };
+        let databases = Mutex::new([ONE, TWO, THREE].map(local).into());
+        let bank = Bank::start_on(Arc::new(databases), Options::default()).await;
+        let id = bank.at(ONE).new_id();
+        assert_eq!(bank.credit(id, Duration::from_millis(250)).await, None);
+        bank.cluster.isolate(ONE);
+        (bank, id)
+    }
+
+    /// Runs `id` at member 2, and returns its outcome unless that takes longer than `max_wait`.
+    async fn credit(&self, id: TransactionId, max_wait: Duration) -> Option<Outcome> {
+        let work = vec![(TWO, "credit".into())];
+        let run = self.at(ONE).run_opaque(id, work, Mode::Blocking);
+        timeout(max_wait, run).await.ok().map(Result::unwrap)
+    }
+
+    /// Removes the coordinator by force, and checks the decision of member 2.
+    async fn expect_without_coordinator(mut self, decision: Decision) {
+        self.cluster.crash(ONE).await.unwrap();
+        self.remove(ONE).await;
+        self.expect(TWO, "credit", decision).await;
+    }
+}
+
+#[uses_simulation]
+#[test]
+fn an_abort_is_reported_only_once_it_survives_the_removal_of_its_coordinator() {
+    simulate(1, async || {
+        let (bank, id) = Bank::with_isolated_coordinator().await;
+        assert_eq!(bank.credit(id, LONG).await, None);
+        assert_eq!(bank.at(ONE).transaction_status(id), TransactionStatus::Open);
+        bank.cluster.heal(ONE, THREE);
+        let aborted = super::aborted("not every participant has voted in time");
+        assert_eq!(bank.credit(id, LONG).await, Some(aborted));
+        bank.expect_without_coordinator(Decision::Abort).await;
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn a_transaction_that_a_crash_has_lost_is_open_until_its_abort_survives_a_removal() {
+    simulate(1, async || {
+        let (mut bank, id) = Bank::with_isolated_coordinator().await;
+        bank.cluster.crash(ONE).await.unwrap();
+        bank.cluster.restart(ONE).await.unwrap();
+        assert_eq!(bank.credit(id, LONG).await, None);
+        assert_eq!(bank.at(ONE).transaction_status(id), TransactionStatus::Open);
+        bank.cluster.heal(ONE, THREE);
+        let is_over = async || bank.at(ONE).transaction_status(id) == TransactionStatus::NotKnown;
+        let over = bank.cluster.wait_until("it is over", is_over);
+        over.await.unwrap();
+        bank.expect_without_coordinator(Decision::Abort).await;
     });
 }
 

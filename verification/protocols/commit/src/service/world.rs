@@ -56,6 +56,8 @@ struct Transaction {
     is_aborted: bool,
     /// The members that have reported an abort. Only used if resources are lost with their members.
     aborted_by: BTreeSet<NodeId>,
+    /// Whether a caller has received an abort.
+    is_reported_aborted: bool,
     /// Whether the operator has resolved the transaction before any member had reported a decision.
     is_guessed: bool,
 }
@@ -69,6 +71,7 @@ impl Transaction {
             is_committed: false,
             is_aborted: false,
             aborted_by: BTreeSet::new(),
+            is_reported_aborted: false,
             is_guessed: false,
         }
     }
@@ -367,7 +370,12 @@ impl World {
         }
         match outcome {
             Outcome::Committed => self.decide(plan, node, txn, Decision::Commit),
-            Outcome::Aborted(_) => self.decide(plan, node, txn, Decision::Abort),
+            Outcome::Aborted(_) => {
+                if let Some(transaction) = self.transactions.get_mut(&txn) {
+                    transaction.is_reported_aborted |= !plan.settings.outlives_member;
+                }
+                self.decide(plan, node, txn, Decision::Abort)
+            }
             Outcome::Unknown => Ok(()),
         }
     }
@@ -443,7 +451,7 @@ impl World {
             return Ok(());
         }
         // The participants may presume a commit if the coordinator was removed together with its resource. Only the votes
-        // and the aborts of the remaining members count then.
+        // and the aborts of the remaining members count then, and the aborts that callers have received.
         let may_presume = !plan.settings.outlives_member
             && call.mode == Mode::Blocking
             && !members.has(txn.coordinator);
@@ -462,7 +470,7 @@ impl World {
             true => transaction.aborted_by.iter().any(|id| members.has(*id)),
             false => transaction.is_aborted,
         };
-        Violation::unless(!is_split, AC1, || {
+        Violation::unless(!is_split && !transaction.is_reported_aborted, AC1, || {
             format!("{txn} is both committed and aborted")
         })?;
         let request = transaction.request;

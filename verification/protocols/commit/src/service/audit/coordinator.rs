@@ -11,6 +11,7 @@ use quorate_commit::{
     Rejection, RequestId, Stage, Timer, TxnId, Vote, epochs_above,
 };
 use quorate_machine::{NodeId, Promise};
+use quorate_paxos as paxos;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The expected state of a coordinator, derived from its disk and from the events since its start.
@@ -25,6 +26,22 @@ pub(super) struct CoordinatorAudit {
     last: Option<TxnId>,
     /// Whether votes have shown that `epoch` is durable.
     is_prompt: bool,
+    /// The aborts that wait for a majority, each with its report.
+    unconfirmed: BTreeMap<TxnId, (RequestId, Outcome)>,
+    /// The id that stands for the transactions before the start, until a majority has stored their abort.
+    earlier: Option<TxnId>,
+}
+
+/// The outcome that a step must report, if any.
+type Due = Option<(TxnId, Outcome)>;
+
+/// Whether Paxos has shown the node that a majority has stored the abort of `txn`.
+fn is_confirmed(step: &Step<'_>, txn: TxnId) -> bool {
+    let released = Message::Consensus(paxos::Message::Released { key: txn });
+    let own = step.consensus(txn.coordinator);
+    step.agreed(txn).is_some()
+        || own.is_some_and(|paxos| paxos.state().is_released(&txn))
+        || step.received().is_some_and(|(_, got)| *got == released)
 }
 
 /// The stage of a commit that no remaining participant has acknowledged yet.
@@ -54,6 +71,8 @@ impl CoordinatorAudit {
             epoch: durable.epoch,
             last: None,
             is_prompt: false,
+            unconfirmed: BTreeMap::new(),
+            earlier: None,
         }
     }
 
@@ -75,7 +94,14 @@ impl CoordinatorAudit {
                 self.begin(step, request, mode, work)?;
             }
             (Some(&Command::Ask { request, txn }), _) => {
-                let outcome = self.outcome(step, txn);
+                let outcome = match self.outcome(step, txn) {
+                    Outcome::Aborted(_)
+                        if self.unconfirmed.contains_key(&txn) || Some(txn) <= self.earlier =>
+                    {
+                        Outcome::Unknown
+                    }
+                    outcome => outcome,
+                };
                 let answer = Output::Finished {
                     request,
                     txn,
@@ -88,8 +114,17 @@ impl CoordinatorAudit {
                 self.inquire(step, from, txn)?;
             }
             _ => {
-                let earliest = self.open.keys().next().copied();
+                if step.event.is_none() && self.epoch > 0 && !step.outlives_member {
+                    self.earlier = Some(TxnId {
+                        coordinator: step.config.id,
+                        epoch: self.epoch,
+                        number: u64::MAX,
+                    });
+                }
+                let ids = self.open.keys().chain(self.unconfirmed.keys());
+                let earliest = ids.chain(&self.earlier).min().copied();
                 let due = self.follow_event(step)?;
+                let due = self.defer_abort(step, due)?;
                 self.check_outcomes(step, due)?;
                 self.check_ends(step, earliest)?;
             }
@@ -153,6 +188,10 @@ impl CoordinatorAudit {
         mode: Mode,
         work: &[(NodeId, Share)],
     ) -> Checked {
+        if let Some((&txn, _)) = self.unconfirmed.iter().find(|(_, it)| it.0 == request) {
+            let is_answered = step.only_outputs(&[Output::Begun { request, txn }]);
+            return step.require(is_answered, REPEATED_BEGIN, "only name the transaction");
+        }
         let open = self.open.iter().map(|(txn, open)| (txn, &open.request));
         if let Some((&txn, _)) = open.chain(&self.ended).find(|(_, id)| **id == request) {
             let outcome = self.outcome(step, txn);
@@ -170,7 +209,7 @@ impl CoordinatorAudit {
         let is_valid = participants.len() == work.len()
             && (1..=step.config.max_participants).contains(&work.len())
             && participants.iter().all(|node| step.is_member(*node));
-        if !is_valid || self.open.len() >= step.config.max_coordinated {
+        if !is_valid || self.open.len() + self.unconfirmed.len() >= step.config.max_coordinated {
             let rejection = match is_valid {
                 true => Rejection::Busy,
                 false => Rejection::Invalid,
@@ -257,7 +296,7 @@ impl CoordinatorAudit {
     }
 
     /// Follows a vote, an acknowledgement, a message of Paxos or a timeout. Returns the outcome that the event decides.
-    fn follow_event(&mut self, step: &Step<'_>) -> Result<Option<(TxnId, Outcome)>, Violation> {
+    fn follow_event(&mut self, step: &Step<'_>) -> Result<Due, Violation> {
         let (txn, outcome) = match (step.received(), step.timeout()) {
             (Some((from, &Message::Voted { txn, vote })), _) => {
                 (txn, self.count_vote(step, from, txn, vote)?)
@@ -335,8 +374,31 @@ impl CoordinatorAudit {
         })
     }
 
+    /// Takes an abort that is `due` if other participants could presume a commit, because its report needs a majority.
+    fn defer_abort(&mut self, step: &Step<'_>, due: Due) -> Result<Due, Violation> {
+        let Some((txn, outcome @ Outcome::Aborted(_))) = due else {
+            return Ok(due);
+        };
+        let open = &self.open[&txn];
+        if step.outlives_member
+            || open.mode == Mode::NonBlocking
+            || open.participants == [step.config.id]
+        {
+            return Ok(due);
+        }
+        check_announcement(step, txn, open, outcome)?;
+        self.unconfirmed.insert(txn, (open.request, outcome));
+        self.open.remove(&txn);
+        Ok(None)
+    }
+
     /// Checks that the step reports the outcome that is `due`, and otherwise only decisions of Paxos.
-    fn check_outcomes(&mut self, step: &Step<'_>, mut due: Option<(TxnId, Outcome)>) -> Checked {
+    fn check_outcomes(&mut self, step: &Step<'_>, mut due: Due) -> Checked {
+        self.earlier.take_if(|txn| is_confirmed(step, *txn));
+        let confirmed = self
+            .unconfirmed
+            .extract_if(.., |txn, _| is_confirmed(step, *txn));
+        let mut confirmed = BTreeMap::from_iter(confirmed);
         for output in step.outputs() {
             let (request, txn, outcome) = match *output {
                 Output::Finished {
@@ -349,6 +411,10 @@ impl CoordinatorAudit {
                 }
                 _ => continue,
             };
+            if confirmed.get(&txn) == Some(&(request, outcome)) {
+                confirmed.remove(&txn);
+                continue;
+            }
             let is_justified = due.take_if(|due| *due == (txn, outcome)).is_some()
                 || self.agreed_outcome(step, txn) == Some(outcome);
             let open = self.open.remove(&txn);
@@ -361,7 +427,8 @@ impl CoordinatorAudit {
                 self.open.insert(txn, Open { stage, ..open });
             }
         }
-        step.require(due.is_none(), OUTCOMES, "report the outcome to the caller")
+        let is_reported = due.is_none() && confirmed.is_empty();
+        step.require(is_reported, OUTCOMES, "report the outcome to the caller")
     }
 
     /// Checks the commits that end in this step. `earliest` is the first transaction that was open before the step.
@@ -420,6 +487,7 @@ impl CoordinatorAudit {
             && { open }.all(|(txn, open)| shown.stage(txn) == Some(&open.stage))
             && (shown.ended(), shown.forgotten()) == (&self.ended, self.forgotten)
             && (shown.epoch(), shown.last(step.config.id)) == (self.epoch, self.last)
+            && shown.has_confirmed_earlier_aborts() == self.earlier.is_none()
             && shown.is_prompt() == self.is_prompt;
         step.require(is_right, ACCESSORS, "show its state as a coordinator")
     }

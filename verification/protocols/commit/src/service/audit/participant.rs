@@ -469,7 +469,13 @@ impl ParticipantAudit {
         };
         let consensus = step.consensus(txn.coordinator);
         let is_concluded = match decision {
-            Decision::Abort => consensus.is_some_and(|paxos| paxos.state().is_released(&txn)),
+            Decision::Abort => consensus.is_some_and(|paxos| {
+                let mut keys = paxos.state().instances.keys();
+                let is_stored =
+                    keys.any(|key| *key == txn || (*key > txn && key.number == u64::MAX));
+                paxos.state().is_released(&txn)
+                    || (is_stored && step.event.is_none() && is_orphaned(step, txn, part))
+            }),
             Decision::Commit => {
                 !step.outlives_member
                     && is_orphaned(step, txn, part)
