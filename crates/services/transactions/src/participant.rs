@@ -71,7 +71,7 @@ pub type ParticipantError = Box<dyn Error + Send + Sync>;
 /// after a restart. While the vote is pending, `abort` is called once, and once more if the vote turns out to be yes: a
 /// store that cannot apply it must retry by itself, fail, or be [listed again](crate::Options::list_interval). For a transaction that is no longer prepared, the
 /// store does nothing and reports done, unless it knows that the transaction has ended [otherwise](Done::contradicted). `prepare` is called once; it can be called again only after a no vote, an abort or a restart, if the
-/// network duplicates the prepare request.
+/// network duplicates the prepare request. It is never called for a transaction that the store has listed as in doubt, unless an abort came between.
 ///
 /// # A store that outlives its member
 ///
@@ -518,7 +518,15 @@ fn carry_out(
             if findings.is_unmanaged(txn) {
                 return vote.no(ID_IN_USE);
             }
-            stages.lock().insert(txn, Stage::Asked);
+            // A copy of the request can overtake the vote that is repeated after a restart. If the store prepared the work
+            // again after the commit, it would apply it twice.
+            let mut stages = stages.lock();
+            if stages.get(&txn) == Some(&Stage::Promised) {
+                drop(stages);
+                return vote.yes();
+            }
+            stages.insert(txn, Stage::Asked);
+            drop(stages);
             return participant.prepare(names.assign(txn), work, vote);
         }
         Instruction::Commit(txn) => (txn, Decision::Commit, false),
@@ -547,7 +555,10 @@ fn carry_out(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate::NodeId;
+    use crate::contradictions::Contradictions;
+    use crate::members::Members;
+    use quorate::protocol::View;
+    use quorate::{GroupId, Node, NodeId, NodeOptions};
 
     fn txn(number: u64) -> TxnId {
         TxnId {
@@ -603,6 +614,51 @@ mod tests {
         instructions.give(ask(1));
         instructions.give(Instruction::Commit(txn(1)));
         assert_eq!(taken(&instructed), [('p', 1), ('c', 1)], "there is room");
+    }
+
+    /// A store that has prepared one transaction, and counts the requests for more.
+    struct Counting(usize);
+
+    impl Participant for Counting {
+        fn in_doubt(&mut self) -> Vec<TxnId> {
+            vec![txn(1)]
+        }
+
+        fn prepare(&mut self, _: TxnId, _: Bytes, vote: Voter) {
+            self.0 += 1;
+            vote.yes();
+        }
+
+        fn commit(&mut self, _: TxnId, _: Done) {}
+
+        fn abort(&mut self, _: TxnId, _: Done) {}
+    }
+
+    #[tokio::test]
+    async fn a_prepared_transaction_is_not_prepared_again() {
+        let (temp, me, group) = (tempfile::tempdir().unwrap(), NodeId(1), GroupId(1));
+        let options = NodeOptions::new("bank", me, [(me, "127.0.0.1:0")], temp.path());
+        let node = Node::open(options).await.unwrap();
+        let contradictions = Contradictions::load(&node, group).unwrap();
+        let findings = Arc::new(Findings::new(me, Names::new(None), contradictions));
+        let members = Arc::new(Members::new(me, View::new(0, [me])));
+        let reasons = Arc::new(Reasons::new(node.transport().clone(), group, members));
+        let answers = Answers {
+            handle: None,
+            names: findings.names().clone(),
+            findings,
+            runtime: tokio::runtime::Handle::current(),
+            stages: Arc::default(),
+        };
+        let mut store = Counting(0);
+        for txn in store.in_doubt() {
+            answers.vote(txn, Vote::Yes);
+        }
+        for (number, requests) in [(1, 0), (2, 1)] {
+            carry_out(&mut store, ask(number), &answers, &reasons);
+            assert_eq!(store.0, requests);
+        }
+        node.shutdown().await.unwrap();
     }
 
     #[test]

@@ -36,6 +36,14 @@ impl Branch {
             .chain(done)
     }
 
+    /// Handles a prepare request. A resource that has prepared the work only repeats its vote.
+    pub(super) fn ask(&mut self) {
+        match self.is_prepared && self.instruction.is_none() {
+            true => self.unreported = Some(Vote::Yes),
+            false => self.is_asked = true,
+        }
+    }
+
     /// Records a vote. Returns false if it only repeats an unreported one.
     pub(super) fn vote(&mut self, vote: Vote) -> bool {
         let is_new = self.unreported.is_none();

@@ -392,7 +392,7 @@ impl World {
             format!("{node} prepares the work {work} in {txn}")
         })?;
         self.identify(txn, request)?;
-        self.update(resource, txn, |branch| branch.is_asked = true);
+        self.update(resource, txn, Branch::ask);
         let has_committed = self.transactions[&txn].committed_in.contains(&resource);
         Violation::unless(!has_committed, NOT_PREPARED_AGAIN, || {
             format!("{node} has committed {txn} and gets another prepare request")
