@@ -72,7 +72,7 @@ pub enum RunError {
     Unknown,
     /// This node has left the cluster, is about to leave, or has not joined yet: nothing happened.
     #[error(
-        "this member does not coordinate transactions: its disk is stalled, or it has left, is about to leave, or has not joined yet"
+        "this member does not coordinate transactions: its disk is stalled or lost, or it has left, is about to leave, or has not joined yet"
     )]
     Away,
 }

@@ -577,6 +577,7 @@ impl Participant for EmbeddedStore {
 
     fn prepare(&mut self, txn: TxnId, work: Bytes, vote: Voter) {
         match Work::decode(work) {
+            _ if self.log.has_lost_directory() => vote.no("its data directory is gone"),
             // The coordinator has checked only its own configuration and disk.
             Ok(work)
                 if let Some(reason) = self.store.refusal()

@@ -245,10 +245,12 @@ impl Transactions {
         &self.0.members
     }
 
-    /// Whether this member begins no transaction, so that callers have to ask another one. With a stalled disk it could not
+    /// Whether this member begins no transaction, so that callers have to ask another one. With a stalled or lost disk it could not
     /// record a decision, and the participants would keep their keys locked.
     pub(crate) fn is_away(&self) -> bool {
-        self.0.handle.is_none() || self.0.members.is_away() || self.0.node.disk_stall().is_some()
+        let node = &self.0.node;
+        let lacks_disk = node.disk_stall().is_some() || node.log().has_lost_directory();
+        self.0.handle.is_none() || self.0.members.is_away() || lacks_disk
     }
 
     /// A new id for a transaction that this member will coordinate.
