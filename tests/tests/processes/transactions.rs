@@ -360,6 +360,8 @@ async fn the_command_moves_money_says_why_not_and_takes_an_id_once() {
     );
     let (status, _) = txn(&cluster, &["status", "3-1.0-1", "--timeout", "1"]);
     assert_eq!(status, 3, "only member 3 can say that there is none");
+    let choice = "unreplicated_transactions = true";
+    cluster.write_config(3, |config| config.replace(choice, ""));
     cluster.start_member(3);
     let again = eventually("member 3 answers", || async {
         let (status, said) = txn(&cluster, &ten);
@@ -382,5 +384,42 @@ async fn the_command_moves_money_says_why_not_and_takes_an_id_once() {
     );
     assert!((2..=3).contains(&syncs), "{said:?}");
     assert_eq!(txn(&cluster, &["path", &dir, "3-1.0-1"]), (1, vec![]));
+
+    // Member 3 has restarted without the choice of unreplicated keys, so it only reads and deletes.
+    let elsewhere = ["deposit", "1/account/1", "1", "--coordinator", "3"];
+    assert_eq!(txn(&cluster, &elsewhere), (2, vec![]));
+    let (status, said) = txn(&cluster, &["run", "1: put a 1", "3: put a 1"]);
+    let reason = said[0]["reason"].as_str().unwrap();
+    assert_eq!(status, 1);
+    assert!(reason.contains(choice) && reason.contains("kv txn"));
+    let moving = ["run", "1: put moved 1000", "3: delete account/1"];
+    assert_eq!(txn(&cluster, &moving).0, 0);
+    assert_eq!(amount(&cluster, "3/account/2"), "1000");
+
+    reads_of_a_key_in_doubt_fail(&mut cluster, &first).await;
     cluster.finish().await;
+}
+
+/// Kills a coordinator that waits for the vote of member 3, after member 2 has prepared.
+async fn reads_of_a_key_in_doubt_fail(cluster: &mut Cluster, client: &Client) {
+    let id = id(client, 1).await;
+    cluster.kill(3);
+    let shares = [2, 3].map(|member| share(member, vec![Operation::add("account/0", 1)]));
+    let is_prepared = eventually("member 2 has prepared", || async {
+        let mut statuses = client.status().await.into_iter();
+        let is_in_doubt = statuses.any(|(_, it)| it.is_ok_and(|it| it.in_doubt_total > 0));
+        is_in_doubt.then_some(())
+    });
+    tokio::select! {
+        outcome = client.run(id, &shares, Mode::Blocking) => panic!("{outcome:?}"),
+        () = is_prepared => cluster.kill(1),
+    }
+    let get = txn(cluster, &["get", "2/account/0", "--timeout", "3"]);
+    assert_eq!(get, (3, vec![]));
+    let (status, others) = txn(cluster, &["list", "2", "--timeout", "3"]);
+    assert_eq!((status, others.len()), (3, ACCOUNTS as usize - 1));
+    cluster.start_member(1);
+    cluster.start_member(3);
+    nothing_stays_locked(cluster, client).await;
+    assert_eq!(txn(cluster, &["get", "2/account/0"]).1[0]["value"], "1010");
 }
