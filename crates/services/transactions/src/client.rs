@@ -227,11 +227,13 @@ impl Client {
             let (answers, ()) = tokio::join!(answers, identify);
             let at = self.known(coordinator);
             let (mut ended, mut best, mut tried) = (None, None, Vec::new());
+            let mut heard = Vec::new();
             for (endpoint, answer) in answers {
                 let is_coordinator = at.as_ref().is_some_and(|it| it.address == endpoint);
                 match answer {
                     Ok(answer) => {
                         let status = from_proto(answer.outcome(), answer.reason);
+                        heard.push((status == TransactionStatus::Open, is_coordinator));
                         // Without that knowledge, it takes an outcome from any member, also one that the coordinator has not kept.
                         let is_taken = !was_known && matches!(status, TransactionStatus::Ended(_));
                         match is_taken {
@@ -242,7 +244,15 @@ impl Client {
                     Err(answer) => tried.push(Tried { endpoint, answer }),
                 }
             }
+            let has_coordinator = heard.iter().any(|(_, is_coordinator)| *is_coordinator);
             match ended.or(best) {
+                Some((TransactionStatus::Ended(Outcome::Aborted { .. }), false))
+                    if !has_coordinator && self.discover(deadline).await => {}
+                Some((TransactionStatus::Ended(Outcome::Aborted { .. }), false))
+                    if may_still_commit(&heard, tried.len()) =>
+                {
+                    return Ok(TransactionStatus::Open);
+                }
                 Some((status, true)) => return Ok(status),
                 // Only the coordinator can say that there is none.
                 Some((status, false)) if status != TransactionStatus::NotKnown => {
@@ -631,6 +641,15 @@ fn from_proto(outcome: proto::Outcome, reason: String) -> TransactionStatus {
         proto::Outcome::Open => TransactionStatus::Open,
         proto::Outcome::NotKnown => TransactionStatus::NotKnown,
         proto::Outcome::Forgotten => TransactionStatus::Forgotten,
+    }
+}
+
+/// Whether a transaction that one participant has aborted could commit at others, if that participant and the coordinator
+/// are removed. Each of `heard` says whether a member has it open, and whether that member is the coordinator.
+fn may_still_commit(heard: &[(bool, bool)], silent: usize) -> bool {
+    match heard.iter().find(|(_, is_coordinator)| *is_coordinator) {
+        Some((is_open, _)) => *is_open,
+        None => silent > 1 || heard.iter().any(|(is_open, _)| *is_open),
     }
 }
 

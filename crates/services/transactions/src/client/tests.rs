@@ -59,6 +59,16 @@ fn a_commit_counts_most_then_the_coordinator_then_who_knows_anything() {
     }
 }
 
+#[test]
+fn a_participants_abort_counts_only_if_no_other_member_can_commit() {
+    let (aborted, open) = ((false, false), (true, false));
+    assert!(may_still_commit(&[aborted, (true, true)], 0));
+    assert!(!may_still_commit(&[aborted, open, (false, true)], 2));
+    assert!(may_still_commit(&[aborted, open], 1));
+    assert!(may_still_commit(&[aborted], 2));
+    assert!(!may_still_commit(&[aborted], 1));
+}
+
 #[tokio::test]
 async fn what_no_member_would_do_is_not_sent() {
     let client = Client::new(["127.0.0.1:1"], ClientOptions::default()).unwrap();
