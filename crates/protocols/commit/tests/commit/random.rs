@@ -182,8 +182,12 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_events_preserve_the_invariants(events in proptest::collection::vec(events(), 0..120)) {
+    fn arbitrary_events_preserve_the_invariants(
+        events in proptest::collection::vec(events(), 0..120),
+        is_removable: bool,
+    ) {
         let config = Config {
+            is_removable,
             max_coordinated: 3,
             max_joined: 3,
             remembered: 1,
