@@ -130,16 +130,16 @@ impl<W: Work> Commit<W> {
     /// At the first start without a coordinator, aborts its blocking transactions that have left Paxos state.
     ///
     /// A later membership change could bring the state of an abort that only a minority had stored. By then, others may have
-    /// committed because this node was uncertain. So the node raises its mark to the highest id, and never looks again.
+    /// committed because this node was uncertain. So the node raises its mark to the end of that epoch, and does not look again.
     pub(crate) fn adopt_aborts_of_removed(&mut self, config: &Config, fx: &mut Fx<W>) {
         if !self.may_presume_commits(config) {
             return;
         }
-        let last = |txn: TxnId| end_of_epoch(txn.coordinator, u64::MAX);
+        let marks = self.participant.latest();
         let orphans = self.participant.joined().filter(|(txn, part)| {
             (part.mode, part.phase) == (Mode::Blocking, Phase::Uncertain)
                 && !config.is_member(txn.coordinator)
-                && !self.participant.is_settled(last(*txn))
+                && marks.get(&txn.coordinator).map(|mark| mark.number) != Some(u64::MAX)
         });
         let orphans = Vec::from_iter(orphans.map(|(txn, _)| txn));
         for &txn in &orphans {
@@ -148,7 +148,9 @@ impl<W: Work> Commit<W> {
             }
         }
         for txn in orphans {
-            self.refuse(last(txn), fx);
+            if let Some(mark) = self.participant.latest().get(&txn.coordinator) {
+                self.refuse(end_of_epoch(mark.coordinator, mark.epoch), fx);
+            }
         }
     }
 

@@ -108,7 +108,7 @@ impl Participant {
         part.is_some_and(|part| part.participants.contains(&other))
     }
 
-    pub(crate) fn is_settled(&self, txn: TxnId) -> bool {
+    fn is_settled(&self, txn: TxnId) -> bool {
         self.latest.get(&txn.coordinator) >= Some(&txn)
     }
 }

@@ -116,6 +116,9 @@ const FINISH_POLL: Duration = Duration::from_millis(5);
 /// The interval at which a member that has started looks whether its earlier aborts are confirmed.
 const CONFIRM_POLL: Duration = Duration::from_millis(20);
 
+/// The limit to which that interval grows, because the confirmation may wait for a member that is down.
+const CONFIRM_POLL_MAX: Duration = Duration::from_millis(500);
+
 impl Transactions {
     /// Starts this member's part, with `participant` for the work that is for this member. Must be called within a
     /// tokio runtime, and before [`Node::connect`].
@@ -558,7 +561,7 @@ async fn end_lost(
     handing: Arc<Mutex<()>>,
     mut entered: watch::Receiver<u64>,
 ) {
-    let mut waiting = Vec::new();
+    let (mut waiting, mut pause) = (Vec::new(), CONFIRM_POLL);
     loop {
         let mut unknown: Vec<RequestId> = waiting.clone();
         let lost = handle.look(move |member| {
@@ -572,7 +575,8 @@ async fn end_lost(
                 callers.doubt_earlier_ids(false);
             }
             Ok(Some((false, _))) => {
-                sleep(CONFIRM_POLL).await;
+                sleep(pause).await;
+                pause = CONFIRM_POLL_MAX.min(pause + pause / 8);
                 continue;
             }
             // This node is not a member, so it does not learn the outcomes.
@@ -583,6 +587,6 @@ async fn end_lost(
             return;
         }
         let _handing = handing.lock();
-        waiting = callers.waiting();
+        (waiting, pause) = (callers.waiting(), CONFIRM_POLL);
     }
 }

@@ -175,6 +175,8 @@ fn a_stored_abort_counts_only_at_the_first_start_without_the_coordinator() {
             if is_late {
                 node.remove_coordinator();
                 node.sync();
+                // A node that is added again with the same id uses later epochs, which must not be refused.
+                assert_eq!(node.disk.latest[&COORDINATOR].epoch, TXN.epoch);
             }
             Commit::<()>::apply(&mut node.disk, &Record::Consensus(record.clone()));
             let expected = if is_late { Decision::Commit } else { decision };
