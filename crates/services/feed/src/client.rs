@@ -435,7 +435,12 @@ impl Follow {
     }
 
     fn take(&mut self, response: proto::FollowResponse) -> Result<(), ClientError> {
-        let proto::FollowResponse { from, told, missed } = response;
+        let proto::FollowResponse {
+            from,
+            told,
+            missed,
+            skipped,
+        } = response;
         // After a reconnect, the stream begins before the reader's clock.
         if let (Some(from), From::Now | From::Kept) = (from, &self.from) {
             self.from = From::After(clock(from)?);
@@ -443,6 +448,9 @@ impl Follow {
         let From::After(seen) = &mut self.from else {
             return Err(unexpected("the stream has no start position"));
         };
+        if let Some(skipped) = skipped {
+            self.marks.begin(skipped, seen);
+        }
         if let Some(missed) = missed {
             let gone = clock(missed.seen.unwrap_or_default())?;
             report_missed(&mut self.ahead, ahead(&gone, seen));

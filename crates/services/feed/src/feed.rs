@@ -8,6 +8,8 @@ use crate::kept::Fate;
 use crate::members;
 use crate::outputs::{Ends, Outputs, Shared, Waiting};
 use crate::post::{Invalid, Origin, Post};
+use crate::proto::Skipped;
+use crate::reread;
 use bytes::Bytes;
 use quorate::checksums::Checksums;
 use quorate::node::GroupError;
@@ -130,6 +132,11 @@ pub enum PublishError {
     /// The group has stopped. Nothing happened.
     #[error("the group has stopped")]
     Stopped,
+    /// This member's copy differs from the majority, or a data directory that the messages need is gone. Nothing happened.
+    #[error(
+        "this member does not publish: its copy differs from the majority, or a data directory is gone"
+    )]
+    Impaired,
 }
 
 impl PublishError {
@@ -144,6 +151,7 @@ impl PublishError {
             PublishError::Forgotten => "forgotten",
             PublishError::Unknown => "outcome unknown",
             PublishError::Stopped => "stopped",
+            PublishError::Impaired => "impaired",
         }
     }
 }
@@ -384,6 +392,10 @@ impl Feed {
         bodies: &[Bytes],
     ) -> Result<Published, PublishError> {
         let mut posts = Post::of_request(request.origin, author, bodies)?;
+        if self.checksums().is_some_and(Checksums::is_in_minority) || self.0.node.lacks_directory()
+        {
+            return Err(PublishError::Impaired);
+        }
         self.catch_up(&request.after).await?;
         let bytes = bodies.iter().map(Bytes::len).sum();
         loop {
@@ -484,13 +496,28 @@ impl Feed {
         News::new(self.0.shared.clone(), from)
     }
 
-    /// Whether `seen` counts messages that this member has published and then lost.
-    pub(crate) async fn reader_ahead(&self, seen: Clock) -> Option<ReaderAhead> {
+    /// The marks of this member's messages that a reader skips if it begins after `seen`, and that may yet be lost.
+    ///
+    /// # Errors
+    ///
+    /// If `seen` counts messages that this member has lost already.
+    pub(crate) async fn skipped(&self, seen: Clock) -> Result<Option<Skipped>, ReaderAhead> {
         let me = self.0.node.id();
         let found = self.0.handle.look(move |member| {
-            ReaderAhead::find(&seen, me, member.view(), member.machine()?.ledger())
+            let (view, ledger) = (member.view(), member.machine()?.ledger());
+            if let Some(ahead) = ReaderAhead::find(&seen, me, view, ledger) {
+                return Some(Err(ahead));
+            }
+            let name = view.name(me);
+            let unstable = ledger.kept_after(name, ledger.stable().get(name));
+            Some(Ok((
+                name,
+                seen.get(name),
+                Vec::from_iter(unstable.cloned()),
+            )))
         });
-        found.await.ok()?
+        let found = found.await.ok().flatten().transpose()?;
+        Ok(found.map(|(name, last, batches)| reread::skipped(name, last, &batches)))
     }
 
     /// The number of messages that this member has published and delivered locally.

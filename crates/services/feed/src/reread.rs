@@ -2,38 +2,44 @@
 //!
 //! A member that loses its disk can lose messages that a reader has read, and then gives their numbers to new ones. A clock
 //! cannot show that. So a reader keeps a mark of each recent message, and reads those again after a reconnect. It drops the
-//! ones that match. This needs nothing from the members, so it works with every consensus protocol and release.
+//! ones that match. That works with every consensus protocol and release. A member also sends the marks of its own messages
+//! that a new reader skips, because their numbers can be used again too.
 
-use crate::proto::Said;
+use crate::post::Post;
+use crate::proto::{Said, Skipped};
+use crate::wire::said_of;
 use quorate::NodeId;
 use quorate::checksums::Crc32;
-use quorate_broadcast::Clock;
+use quorate_broadcast::{Batch, Clock};
 use std::collections::{BTreeMap, VecDeque};
-use std::hash::Hash;
+use std::sync::Arc;
 
 /// The window of a member. Its earlier messages have reached all members.
 const MARKS_MAX: usize = 64 << 10;
 
-#[derive(Clone, Copy)]
-struct Mark {
-    content: u32,
-    /// Tells messages with equal contents apart. It is 0 if the member runs release 0.9.
-    request: u32,
+/// See `Skipped.marks` in `feed.proto`.
+fn mark_of(said: &Said) -> u64 {
+    let mut hasher = Crc32::new();
+    for part in [said.author.as_bytes(), &[0xff], &said.body] {
+        hasher.update(part);
+    }
+    u64::from(hasher.finalize()) << 32 | u64::from(said.request)
 }
 
-impl Mark {
-    fn of(said: &Said) -> Self {
-        let mut hasher = Crc32::new();
-        (&said.author, &said.body).hash(&mut hasher);
-        Mark {
-            content: hasher.finalize(),
-            request: said.request,
-        }
-    }
+/// The request tells messages with equal contents apart, but a member of release 0.9 does not send it.
+fn is_match(one: u64, other: u64) -> bool {
+    one == other || one >> 32 == other >> 32 && (one as u32 == 0 || other as u32 == 0)
+}
 
-    fn matches(self, other: Mark) -> bool {
-        let is_unknown = self.request == 0 || other.request == 0;
-        self.content == other.content && (is_unknown || self.request == other.request)
+/// The marks of the messages in `batches` up to the number `last`, for a reader that begins after those.
+pub(crate) fn skipped(sender: NodeId, last: u64, batches: &[Arc<Batch<Post>>]) -> Skipped {
+    let numbered = batches
+        .iter()
+        .flat_map(|batch| (batch.first..).zip(&batch.payloads));
+    let posts = numbered.take_while(|(number, _)| *number <= last);
+    Skipped {
+        sender: sender.0,
+        marks: posts.map(|(_, post)| mark_of(&said_of(post))).collect(),
     }
 }
 
@@ -42,7 +48,7 @@ impl Mark {
 struct Recent {
     /// The number before that of the first mark.
     after: u64,
-    marks: VecDeque<Mark>,
+    marks: VecDeque<u64>,
     /// The last number that the present connection has brought, or `after`.
     compared: u64,
 }
@@ -62,6 +68,16 @@ pub(crate) enum Verdict {
 pub(crate) struct Marks(BTreeMap<NodeId, Recent>);
 
 impl Marks {
+    /// Keeps the marks of messages that a reader with the clock `seen` has skipped.
+    pub(crate) fn begin(&mut self, skipped: Skipped, seen: &Clock) {
+        let sender = NodeId(skipped.sender);
+        self.0.entry(sender).or_insert_with(|| Recent {
+            after: seen.get(sender).saturating_sub(skipped.marks.len() as u64),
+            marks: skipped.marks.into(),
+            compared: seen.get(sender),
+        });
+    }
+
     /// The clock after which a new connection must begin, for a reader that has `seen` these messages.
     pub(crate) fn rewind(&mut self, seen: &Clock) -> Clock {
         // Messages that were reported as missed must not come later.
@@ -78,19 +94,19 @@ impl Marks {
 
     /// Compares the next message of the connection with the one that had its number, and keeps its mark.
     pub(crate) fn compare(&mut self, sender: NodeId, sequence: u64, said: &Said) -> Verdict {
-        let (recent, mark) = (self.0.entry(sender).or_default(), Mark::of(said));
+        let (recent, mark) = (self.0.entry(sender).or_default(), mark_of(said));
         let before = sequence.saturating_sub(1);
         let uncompared = before.saturating_sub(std::mem::replace(&mut recent.compared, sequence));
         let at = before.checked_sub(recent.after);
         let at = at.and_then(|at| usize::try_from(at).ok());
         let missed = match at.and_then(|at| recent.marks.get(at)) {
-            Some(known) if known.matches(mark) => return Verdict::Read,
+            Some(known) if is_match(*known, mark) => return Verdict::Read,
             Some(_) => uncompared,
             None => 0,
         };
         let kept = at.filter(|at| *at <= recent.marks.len() && missed == 0);
         recent.marks.truncate(kept.unwrap_or(0));
-        if recent.marks.len() == MARKS_MAX {
+        if recent.marks.len() >= MARKS_MAX {
             recent.marks.pop_front();
         }
         recent.after = before.saturating_sub(recent.marks.len() as u64);

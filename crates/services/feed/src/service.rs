@@ -4,7 +4,7 @@ use crate::feed::{Feed, PublishError, Request as Publication};
 use crate::follow::{From, MessageBatch, News};
 use crate::post::Origin;
 use crate::proto::feed_server::{Feed as Service, FeedServer};
-use crate::wire::{clock_of, proto_of};
+use crate::wire::{clock_of, proto_of, said_of};
 use crate::{MESSAGE_BYTES_MAX, proto};
 use quorate::checksums::Checksums;
 use quorate::node::Finding;
@@ -55,7 +55,10 @@ fn refusal(error: PublishError) -> Status {
     match error {
         PublishError::Invalid(_) | PublishError::Stranger(_) => Status::invalid_argument(words),
         PublishError::Busy | PublishError::Full { .. } => Status::resource_exhausted(words),
-        PublishError::Away | PublishError::Behind | PublishError::Stopped => elsewhere(words, ""),
+        PublishError::Away
+        | PublishError::Behind
+        | PublishError::Stopped
+        | PublishError::Impaired => elsewhere(words, ""),
         PublishError::Forgotten => Status::failed_precondition(words),
         PublishError::Unknown => Status::aborted(words),
     }
@@ -122,15 +125,12 @@ impl Service for FeedService {
         if let Some(stall) = node.disk_stall() {
             return Err(elsewhere(stall.message, ""));
         }
-        if let From::After(seen) = &from
-            && let Some(ahead) = self.feed.reader_ahead(seen.clone()).await
-        {
-            return Err(Status::failed_precondition(ahead.to_string()));
-        }
         let (sender, responses) = mpsc::channel(RESPONSES_AHEAD);
         let (news, stall) = (self.feed.follow(from), node.until_disk_stalls());
+        let skipped = self.feed.skipped(news.seen().clone()).await;
+        let skipped = skipped.map_err(|ahead| Status::failed_precondition(ahead.to_string()))?;
         let checksums = self.feed.checksums().cloned();
-        task::spawn_for_request(tell(news, stall, checksums, sender));
+        task::spawn_for_request(tell(news, skipped, stall, checksums, sender));
         Ok(cluster_id::response(
             ReceiverStream::new(responses),
             cluster,
@@ -176,6 +176,7 @@ impl Service for FeedService {
 /// `checksums` show that this member's copy differs.
 async fn tell(
     mut news: News,
+    skipped: Option<proto::Skipped>,
     stall: impl Future<Output = Finding>,
     checksums: Option<Checksums>,
     responses: mpsc::Sender<Result<proto::FollowResponse, Status>>,
@@ -183,6 +184,7 @@ async fn tell(
     let mut stall = pin!(stall);
     let mut response = proto::FollowResponse {
         from: Some(proto_of(news.seen())),
+        skipped,
         ..proto::FollowResponse::default()
     };
     while responses.send(Ok(response)).await.is_ok() {
@@ -221,11 +223,7 @@ async fn tell(
 }
 
 fn proto_of_told(told: &MessageBatch) -> proto::Told {
-    let said = told.posts().iter().map(|post| proto::Said {
-        author: post.author().to_owned(),
-        body: post.body(),
-        request: post.origin().map_or(0, Origin::checksum),
-    });
+    let said = told.posts().iter().map(said_of);
     proto::Told {
         sender: told.sender().0,
         first: told.first(),

@@ -1,5 +1,6 @@
-//! Conversion of vector clocks to and from protobuf.
+//! Conversion of vector clocks and messages to and from protobuf.
 
+use crate::post::{Origin, Post};
 use crate::proto;
 use quorate::NodeId;
 use quorate_broadcast::Clock;
@@ -10,6 +11,14 @@ pub(crate) fn proto_of(clock: &Clock) -> proto::Clock {
         .map(|(NodeId(member), count)| (member, count))
         .unzip();
     proto::Clock { members, counts }
+}
+
+pub(crate) fn said_of(post: &Post) -> proto::Said {
+    proto::Said {
+        author: post.author().to_owned(),
+        body: post.body(),
+        request: post.origin().map_or(0, Origin::checksum),
+    }
 }
 
 /// The clock, or what is wrong with it.

@@ -78,6 +78,10 @@ pub enum RegisterError {
     /// The member has stopped. The request had no effect and will have none.
     #[error("the member has stopped")]
     Stopped,
+    /// This member's copy differs from the majority, or a data directory that a proposal needs is gone. The request had no
+    /// effect and will have none.
+    #[error("this member's copy differs from the majority, or a data directory is gone")]
+    Impaired,
 }
 
 impl From<Rejected> for RegisterError {
@@ -237,6 +241,9 @@ impl Registers {
         value: impl AsRef<[u8]>,
     ) -> Result<Held, RegisterError> {
         let (key, value) = (Key::new(key.as_ref())?, Value::new(value.as_ref())?);
+        if self.check_agrees().is_err() || self.0.node.lacks_directory() {
+            return Err(RegisterError::Impaired);
+        }
         let bytes = key.len() + value.len();
         let proposed = value.clone();
         let command = |request| Command::Propose {
@@ -265,6 +272,7 @@ impl Registers {
     /// See [`RegisterError`].
     pub async fn read(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, RegisterError> {
         let key = Key::new(key.as_ref())?;
+        self.check_agrees().map_err(|_| RegisterError::Impaired)?;
         let span = crate::spans::paxos(self.id());
         let value = self.learn(key, &span).await;
         end_as(span, value, error_type)

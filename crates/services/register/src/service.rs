@@ -39,7 +39,7 @@ fn refusal(error: RegisterError) -> Status {
         RegisterError::Busy | RegisterError::Full => Status::resource_exhausted(key_value),
         RegisterError::Unknown => Status::aborted(key_value),
         // Any other member will do.
-        RegisterError::Stopped => elsewhere(key_value, ""),
+        RegisterError::Stopped | RegisterError::Impaired => elsewhere(key_value, ""),
     }
 }
 

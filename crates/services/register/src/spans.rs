@@ -58,6 +58,7 @@ pub(crate) fn error_type(error: &RegisterError) -> &'static str {
         RegisterError::Full => "full",
         RegisterError::Unknown => "outcome unknown",
         RegisterError::Stopped => "stopped",
+        RegisterError::Impaired => "impaired",
     }
 }
 

@@ -189,6 +189,13 @@ impl Node {
         }
     }
 
+    /// Whether [`Node::check_leaderless_room`] fails because a data directory is gone.
+    #[doc(hidden)]
+    pub fn lacks_directory(&self) -> bool {
+        let shortage = || self.check_leaderless_room().err().and_then(NoRoom::of_disk);
+        self.may_lack_directory() && shortage().is_some_and(|it| it.is_directory_lost())
+    }
+
     /// Checks that a majority of the cluster's voters has room, with or without this member.
     #[doc(hidden)]
     pub fn check_majority_room(&self) -> Result<(), NoRoom> {

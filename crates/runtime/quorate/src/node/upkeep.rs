@@ -60,11 +60,12 @@ pub(super) async fn run(node: Weak<Inner>, lifecycle: Lifecycle) {
         let Some(node) = node.upgrade().map(Node) else {
             return;
         };
-        let holding = node.0.log.holding_back(match node.check_space() {
-            Ok(()) => HELD_BACK_BYTES_MIN,
-            Err(_) => Shortage::HELD_BACK_BYTES,
+        let shortage = node.0.log.shortage();
+        let holding = node.0.log.holding_back(match shortage {
+            None => HELD_BACK_BYTES_MIN,
+            Some(_) => Shortage::HELD_BACK_BYTES,
         });
-        if !holding.is_empty() || node.check_room().is_err() {
+        if !holding.is_empty() || shortage.is_some() || node.check_memory().is_err() {
             node.0.pressure.send_replace(());
         }
         for (group, bytes) in holding {

@@ -4,7 +4,7 @@ use quorate::NodeId;
 use quorate::node::serve_clients;
 use quorate::task;
 use quorate::testing::{Cluster, simulate};
-use quorate_feed::{Client, ClientOptions, Feed, FeedService, From, Options};
+use quorate_feed::{Client, ClientOptions, Feed, FeedService, From, Options, PublishError};
 use quorate_test_macros::uses_simulation;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -52,6 +52,11 @@ fn a_reader_gets_the_messages_that_reuse_the_numbers_of_lost_ones() {
         for body in ["shared", "tick", "lost", "lost too"] {
             assert_eq!(next(&mut reader).await.body, body);
         }
+        let mut late = soon(client.follow(From::Now)).await.unwrap();
+        publish(&cluster[THREE], "also lost").await;
+        for reader in [&mut reader, &mut late] {
+            assert_eq!(next(reader).await.body, "also lost");
+        }
         cluster.crash(THREE).await.unwrap();
         soon(server).await.unwrap();
         cluster.lose_disk(THREE).await.unwrap();
@@ -61,11 +66,19 @@ fn a_reader_gets_the_messages_that_reuse_the_numbers_of_lost_ones() {
 
         let refused = client.follow(From::After(client.seen())).await.err();
         let refusal = refused.expect("a refusal").to_string();
-        assert!(refusal.contains("counts 4 messages"), "{refusal}");
+        assert!(refusal.contains("counts 5 messages"), "{refusal}");
         for (sequence, body) in [(2, "tick"), (3, "new")] {
             publish(&cluster[THREE], body).await;
-            let message = next(&mut reader).await;
-            assert_eq!((message.sequence, message.body), (sequence, body.into()));
+            for reader in [&mut reader, &mut late] {
+                let message = next(reader).await;
+                assert_eq!((message.sequence, message.body), (sequence, body.into()));
+            }
         }
+
+        // The next loss is known in advance.
+        std::fs::remove_dir_all(&cluster.node(THREE).options().data).unwrap();
+        tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+        let refused = cluster[THREE].publish("", &["gone".into()]).await;
+        assert_eq!(refused, Err(PublishError::Impaired));
     });
 }

@@ -53,7 +53,7 @@ impl<S: Store> StoredReplica<S> {
                 channel: &channel,
                 replies,
             };
-            let is_short = || replica.node().check_space().is_err();
+            let is_short = || replica.node().log().shortage().is_some();
             tokio::select! {
                 () = progress.closed() => {}
                 _ = cut::run(progress, engine, held_back, is_short) => {}
