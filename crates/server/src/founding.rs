@@ -14,8 +14,9 @@ use tonic::{Request, Response, Status};
 
 use crate::Service;
 
-/// The time that the other members get to accept the roster. After it, the caller learns which of them have not.
-const ACCEPTANCE: Duration = Duration::from_secs(5);
+/// The time that the other members get to accept the roster. It is shorter than a client's attempt, so that the
+/// client learns which of them have not.
+const ACCEPTANCE: Duration = Duration::from_secs(1);
 
 pub(crate) fn service(node: &Node) -> Service {
     Service::new("founding")
@@ -30,8 +31,7 @@ struct FoundingService(Node);
 impl Founding for FoundingService {
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitResponse>, Status> {
         let node = &self.0;
-        let existed = node.cluster_id().is_some();
-        if !existed {
+        if node.cluster_id().is_none() {
             let without = BTreeSet::from_iter(request.into_inner().without.into_iter().map(NodeId));
             let listed = &node.options().members;
             if let Some(NodeId(id)) = without.iter().find(|id| !listed.contains_key(id)) {
@@ -41,12 +41,20 @@ impl Founding for FoundingService {
                 return Err(elsewhere("this member is to be left out", ""));
             }
             let transport = node.transport().clone();
+            if let Some(roster) = transport.identity().stage.roster()
+                && let Some(NodeId(id)) =
+                    without.iter().find(|id| roster.incarnation(**id).is_some())
+            {
+                return Err(Status::failed_precondition(format!(
+                    "the founding has begun with member {id}: start it, or begin again with empty data directories"
+                )));
+            }
             let proposed = task::spawn_blocking(move || transport.init(without));
             let stopped = || elsewhere("the member has stopped", "");
             check_founded(proposed.finish().await.ok_or_else(stopped)?)?;
             drop(timeout(ACCEPTANCE, node.founded()).await);
         }
         check_founded(node.check_founded())?;
-        Ok(Response::new(InitResponse { existed }))
+        Ok(Response::new(InitResponse {}))
     }
 }
