@@ -3,7 +3,7 @@
 //! ```text
 //! offset  bytes  all numbers little-endian
 //!      0      8  "quoratkv"
-//!      8      4  version of the format: 2
+//!      8      4  version of the format: 1 or 2
 //!     12      8  revision
 //!     20      8  number of keys
 //!     28         the items in the order of their keys, as in the snapshots of members
@@ -68,7 +68,8 @@ pub fn write_map<W: Write>(
     revision: u64,
     out: W,
 ) -> Result<(W, Summary), SnapshotError> {
-    let mut writer = SnapshotWriter::new(out, revision, map.items.len() as u64)?;
+    let (keys, has_lease) = (map.items.len() as u64, map.claims().owned() > 0);
+    let mut writer = SnapshotWriter::begin(out, revision, keys, has_lease)?;
     parts(map, true).try_for_each(|part| writer.write(&part))?;
     writer.finish()
 }

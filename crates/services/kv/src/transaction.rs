@@ -219,7 +219,7 @@ mod tests {
         let second = decide(&mut map, 4, transaction);
         assert_eq!((second.matched, second.revision), (false, 0));
         assert_eq!(second.steps, [got, changed(false)]);
-        assert_eq!(map.keys(), 2);
+        assert_eq!(map.items.len(), 2);
     }
 
     #[test]

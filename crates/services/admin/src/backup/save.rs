@@ -393,7 +393,12 @@ impl Store {
         };
         let written = match self {
             Store::Streamed(mut snapshot) => {
-                let writer = SnapshotWriter::new(out, snapshot.revision, snapshot.keys);
+                let writer = SnapshotWriter::begin(
+                    out,
+                    snapshot.revision,
+                    snapshot.keys,
+                    snapshot.leased > 0,
+                );
                 let mut writer = writer.map_err(BackupError::io("writing", part))?;
                 while let Some(items) = snapshot.next().await? {
                     writer.write(&items).map_err(failed)?;

@@ -89,9 +89,15 @@ impl<W: Write> SnapshotWriter<W> {
     ///
     /// If `out` fails.
     pub fn new(out: W, revision: u64, keys: u64) -> io::Result<Self> {
+        Self::begin(out, revision, keys, true)
+    }
+
+    /// Like [`SnapshotWriter::new`]. Unless some item `has_lease`, the file gets version 1, which release 0.9 can read.
+    #[doc(hidden)]
+    pub fn begin(out: W, revision: u64, keys: u64, has_lease: bool) -> io::Result<Self> {
         let mut header = Vec::with_capacity(HEADER_BYTES);
         header.put_slice(MAGIC);
-        header.put_u32_le(VERSION);
+        header.put_u32_le(if has_lease { VERSION } else { 1 });
         header.put_u64_le(revision);
         header.put_u64_le(keys);
         let mut writer = SnapshotWriter {

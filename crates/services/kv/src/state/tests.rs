@@ -85,7 +85,7 @@ proptest! {
         }
         copies.push((map, plain));
         for (map, plain) in copies {
-            prop_assert_eq!(map.keys(), plain.len());
+            prop_assert_eq!(map.items.len(), plain.len());
             let revisions = map.items().map(|item| (item.key, item.revision));
             prop_assert!(revisions.eq(plain.clone()));
             let Response::Items { items, .. } = map.range(&bytes(from), &Bytes::new(), 2000) else {
