@@ -7,7 +7,6 @@ use bytes::Bytes;
 use quorate_client::silence;
 use quorate_process::task::Boxed;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Code, Response, Streaming};
 
@@ -16,8 +15,7 @@ pub struct Scan {
     /// The whole range, if it is not streamed.
     whole: Option<Page>,
     stream: Option<Streaming<RangeResponse>>,
-    /// The longest wait for a page.
-    timeout: Duration,
+    client: Client,
 }
 
 impl Scan {
@@ -31,9 +29,11 @@ impl Scan {
         let Some(stream) = &mut self.stream else {
             return Ok(self.whole.take());
         };
-        let page = timeout(self.timeout, stream.message()).await;
-        let page = page.map_err(|_| ClientError::Ended(silence(self.timeout)))?;
-        Ok(page.map_err(|status| lost(&status))?.map(Page::from))
+        let max_wait = self.client.inner.options.timeout;
+        let page = timeout(max_wait, stream.message()).await;
+        let page = page.map_err(|_| ClientError::Ended(silence(max_wait)))?;
+        let page = page.map_err(|status| lost(&status))?.map(Page::from);
+        Ok(page.inspect(|page| self.client.consistency.note_read(page.revision)))
     }
 }
 
@@ -83,7 +83,7 @@ impl Client {
             Ok(Scan {
                 whole,
                 stream,
-                timeout: self.inner.options.timeout,
+                client: self.clone(),
             })
         })
     }
