@@ -16,9 +16,6 @@ use tokio::time::sleep;
 const RUNNING_POLL: Duration = Duration::from_secs(1);
 const PAUSED_POLL: Duration = Duration::from_millis(50);
 
-/// The microseconds from 1970 to 1973, which any correct clock exceeds.
-const CLOCK_US_MIN: u64 = 100_000_000_000_000;
-
 pub(super) struct Jobs {
     store: Replica<Map>,
     /// Held during an update, so that an older state cannot undo the result of a newer one.
@@ -30,10 +27,9 @@ pub(super) struct Jobs {
 /// Only a restore raises the revisions above the indexes, so the tokens of other clusters remain their terms. It raises them
 /// above all earlier tokens, and their offset then stays the same, whereas that of the locks' tokens grows in each term.
 fn base(map: &Map, at: Index) -> Option<u64> {
-    let base = match map.revision_at(at) - at.0 {
-        // A restore of release 0.9 or earlier has raised only the tokens that far.
-        1..CLOCK_US_MIN => map.token_at(at) - at.0,
-        offset => offset,
+    let base = match map.has_early_restore(at) {
+        true => map.token_at(at) - at.0,
+        false => map.revision_at(at) - at.0,
     };
     (!is_half_restored(map)).then_some(base)
 }

@@ -229,6 +229,14 @@ impl Map {
         self.extended.tokens.at(index)
     }
 
+    /// Whether a restore of release 0.9 or earlier has raised the revisions, which it did by billions and not to the clock.
+    #[doc(hidden)]
+    pub fn has_early_restore(&self, index: Index) -> bool {
+        /// The microseconds from 1970 to 1973, which any correct clock exceeds.
+        const CLOCK_US_MIN: u64 = 100_000_000_000_000;
+        (1..CLOCK_US_MIN).contains(&(self.revision_at(index) - index.0))
+    }
+
     pub(crate) fn apply_extension(&mut self, index: Index, extension: &Extension) -> Response {
         match extension {
             Extension::DeletePrefix(prefix) => self.delete_prefix(self.revision_at(index), prefix),

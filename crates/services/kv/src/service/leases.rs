@@ -76,8 +76,14 @@ impl Leases {
             return Err(RequestError::NotLeader { leader });
         }
         if *raised_in != Some(status.term) {
+            let (map, index) = replica.state().await?;
+            // Jobs take their tokens from the revisions once those are this high, so later terms do not restart them.
+            let revision = match map.has_early_restore(index) {
+                true => first_token(clock_us(), Some(map.token_at(index))),
+                false => 0,
+            };
             let token = first_token(clock_us(), None);
-            let raise = Extension::Raise { revision: 0, token };
+            let raise = Extension::Raise { revision, token };
             replica
                 .apply(raise.into_command(WriteOptions::default()))
                 .await?;
