@@ -2,7 +2,7 @@
 
 use crate::layout::{self, Position, Version};
 use crate::log::command::Kind;
-use crate::log::{Accounts, Caller, Lease, Outcome, Refusal, Renew, Summary, Sweep};
+use crate::log::{Accounts, Caller, Lease, Outcome, Raise, Refusal, Renew, Summary, Sweep};
 use crate::pb::alarm_request::Action;
 use crate::pb::request_op::Request;
 use crate::pb::{AlarmMember, AlarmRequest, KeyValue, Member, PutRequest, TxnRequest};
@@ -117,7 +117,7 @@ impl<'a> Writer<'a> {
             Kind::Accounts(change) => self.set_accounts(self.accounts.changed(change)?),
             Kind::Update(member) => self.update(member)?,
             Kind::Alarm(alarm) => self.alarm(alarm),
-            Kind::Raise(clock_us) => self.raise(*clock_us),
+            Kind::Raise(raise) => self.raise(*raise),
         }
         Ok(())
     }
@@ -186,10 +186,16 @@ impl<'a> Writer<'a> {
 
     /// A store issues less than one revision per microsecond, so the clock is ahead of every earlier cluster, even of one that
     /// began with the same table. The compaction makes the watchers of those clusters fail.
-    fn raise(&mut self, clock_us: Revision) {
+    fn raise(
+        &mut self,
+        Raise {
+            clock_us,
+            is_forced,
+        }: Raise,
+    ) {
         /// The distance above a table that shows that the clock is behind.
         const GAP: Revision = 1_000_000_000;
-        if std::mem::take(&mut self.summary.awaits_raise) {
+        if std::mem::take(&mut self.summary.awaits_raise) || is_forced {
             self.summary.revision = match self.summary.revision {
                 revision if revision >= clock_us => revision + GAP,
                 _ => clock_us,

@@ -5,6 +5,7 @@ use crate::ids::GROUP;
 use crate::server::Server;
 use crate::{Fatal, identity};
 use quorate::stored::Salvage;
+use quorate_etcd_core::log::Raise;
 use quorate_etcd_core::log::command::Kind;
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -68,7 +69,7 @@ pub(crate) fn run(dir: &Path, is_forced: bool) -> Result<(), Fatal> {
     Ok(())
 }
 
-/// A restart with the flag changes nothing while there is no other member.
+/// A restart with the flag keeps the cluster while there is no other member.
 fn is_alone(dir: &Path) -> Result<bool, Fatal> {
     let members = Disk::open(dir)?.shared.state.lock().members.len();
     Ok(members <= 1 && identity::Identity::read(dir)?.is_some_and(|it| it.peers.len() == 1))
@@ -78,8 +79,14 @@ fn is_alone(dir: &Path) -> Result<bool, Fatal> {
 /// may serve clients.
 pub(crate) async fn raise_revision(server: &Server) -> bool {
     let clock = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let raise = Kind::Raise(i64::try_from(clock.as_micros()).unwrap_or(0));
-    !server.summary().awaits_raise || server.apply(raise).await.is_ok()
+    let clock_us = i64::try_from(clock.as_micros()).unwrap_or(0);
+    // A member that was alone already keeps its directory, which may be an older copy.
+    let is_forced = server.config.forces_new_cluster;
+    let raise = Kind::Raise(Raise {
+        clock_us,
+        is_forced,
+    });
+    !(is_forced || server.summary().awaits_raise) || server.apply(raise).await.is_ok()
 }
 
 /// Must be called when the member has caught up. [`is_alone`] reads only the store, and the log may have announced more members.

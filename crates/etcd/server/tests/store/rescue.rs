@@ -105,6 +105,9 @@ fn each_restore_of_a_file_issues_higher_revisions_and_compacts_the_earlier_ones(
         member = start(1, 1, &[]);
         assert_eq!(write_revisions().await[0], seen + 1);
         kill(&mut member);
+        member = start(1, 1, &["--force-new-cluster"]);
+        assert!(write_revisions().await[0] > seen + 100);
+        kill(&mut member);
     });
 }
 
