@@ -389,10 +389,10 @@ async fn failure(server: &Server) -> Fatal {
     tokio::select! {
         Ok(why) = refused => format!("{why}. {}", advice_for_copy(&why).unwrap_or(advice)).into(),
         loss = node.data_loss() => format!("{loss}. {advice}").into(),
-        () = replica.stopped() => match node.check_space() {
-            Ok(()) => fault().into(),
+        () = replica.stopped() => match node.log().shortage() {
+            None => fault().into(),
             // fjall does not always report why a write has failed.
-            Err(_) => {
+            Some(_) => {
                 let (fault, free_mib) = (fault(), server.free_bytes() >> 20);
                 format!("{fault}. A full disk may be the cause: it has {free_mib} MiB free").into()
             }
