@@ -25,6 +25,7 @@ const LIMITED_BY_TIMEOUT: &[(&str, &str)] = &[
     ("broadcast send", "a"),
     ("broadcast status", ""),
     ("cluster hand-over", ""),
+    ("cluster init", ""),
     ("cluster status", "--all"),
     ("counter", "c"),
     ("elect", "e"),
