@@ -152,12 +152,7 @@ fn every_section_of_a_members_configuration_is_in_its_example() {
 
 #[test]
 fn every_section_of_the_collectors_configuration_is_in_its_example() {
-    // `Additions` has all sections. Those that it leaves to `Config` begin with an underscore.
-    let names = fields("crates/traces/collector/src/access.rs", "Additions");
-    let names = Vec::from_iter(names.iter().map(|it| it.trim_start_matches('_').to_owned()));
-    for name in fields("crates/traces/collector/src/config.rs", "Config") {
-        assert!(names.contains(&name), "`Additions` would refuse `{name}`");
-    }
+    let names = fields("crates/traces/collector/src/config.rs", "Settings");
     assert_documented("crates/traces/collector/src/collector.toml", &names);
 }
 
