@@ -102,23 +102,29 @@ pub(crate) fn track_debug<R>(function: impl FnOnce() -> R) -> (R, bool) {
     (result, USED_DEBUG.replace(outer || USED_DEBUG.get()))
 }
 
+/// The ways in which a test of linearizability has paired answers with requests, as bits. The first says that an answer went
+/// to a request to another node.
+pub(crate) const PAIRED_ACROSS_NODES: u8 = 1;
+/// An answer has fitted several open requests, and its node was needed to choose one.
+pub(crate) const PAIRED_BY_NODE: u8 = 2;
+/// Nodes cannot tell requests apart in a protocol that answers at other nodes, so both bits together mean ambiguity.
+pub(crate) const AMBIGUOUS: u8 = PAIRED_ACROSS_NODES | PAIRED_BY_NODE;
+
 thread_local! {
-    /// Whether this thread has met an ambiguous answer in the current call of [`track_ambiguity`].
-    static IS_AMBIGUOUS: Cell<bool> = const { Cell::new(false) };
+    /// The pairings of this thread in the current call of [`track_pairings`].
+    static PAIRINGS: Cell<u8> = const { Cell::new(0) };
 }
 
-/// Notes that an answer in a history fits several open requests, so that the property becomes undecided.
-pub(crate) fn note_ambiguous_answer() {
-    IS_AMBIGUOUS.set(true);
+pub(crate) fn note_pairings(bits: u8) {
+    PAIRINGS.set(PAIRINGS.get() | bits);
 }
 
-/// Calls `function`, and returns its result with whether it has tested a history in which an answer fits several open
-/// requests. Calls cannot be nested.
+/// Calls `function`, and returns its result with the pairings that it has noted. Calls cannot be nested.
 #[inline]
-pub(crate) fn track_ambiguity<R>(function: impl FnOnce() -> R) -> (R, bool) {
-    IS_AMBIGUOUS.with(|cell| cell.set(false));
+pub(crate) fn track_pairings<R>(function: impl FnOnce() -> R) -> (R, u8) {
+    PAIRINGS.with(|cell| cell.set(0));
     let result = function();
-    (result, IS_AMBIGUOUS.with(Cell::get))
+    (result, PAIRINGS.with(Cell::get))
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use self::pairing::{Operations, Rules};
 use self::search::{Outcome, Search, Strategy};
 use crate::hash::fixed_hash;
 use crate::note::Reason;
-use crate::reads::note_ambiguous_answer;
 use crate::{History, Seen};
 use quorate_machine::{Machine, NodeId};
 use std::cell::Cell;
@@ -40,8 +39,9 @@ impl<M: Machine> History<M> {
     /// matches. A request without an answer may have taken effect or not.
     ///
     /// If an output matches several open requests, a lost request could explain a stale answer to a later one. The result is
-    /// then false, and a check reports the property as undecided. So requests that can overlap or be lost need ids in their
-    /// commands and outputs. If a client repeats a request under its id, declare that with [`History::merging_retries`].
+    /// then false, and a check reports the property as undecided. The node decides between them only while no history has an
+    /// answer to another node's request. So requests that can overlap or be lost need ids in their commands and outputs.
+    /// If a client repeats a request under its id, declare that with [`History::merging_retries`].
     ///
     /// The result is also false if a node with an open request makes an output that matches no request, because `answers`
     /// may have overlooked a wrong answer. Remove notifications with [`History::without_outputs`] first, and declare
@@ -197,11 +197,7 @@ fn judge<M: Machine, O: Clone>(
     execute: &Execute<'_, M, O>,
     has_no_order: fn(&Operations<'_, M>, &O, &Execute<'_, M, O>) -> bool,
 ) -> Result<(), LinearizabilityError> {
-    let all = Operations::new(history, rules).inspect_err(|error| {
-        if *error == LinearizabilityError::Ambiguous {
-            note_ambiguous_answer();
-        }
-    })?;
+    let all = Operations::new(history, rules)?;
     let earlier = Solved::take(history).unwrap_or_default();
     let has_no_order = || has_no_order(&all, object, execute);
     match find_order(&all, object, execute, &earlier, &has_no_order) {

@@ -1,6 +1,6 @@
 //! The interface that a protocol implements to be model checked.
 
-use crate::reads::track_ambiguity;
+use crate::reads::{AMBIGUOUS, track_pairings};
 use crate::report::{Bound, Expectation};
 use crate::system::any::{AnyProtocol, typed};
 use crate::text::{Field, fields, panic_text};
@@ -8,7 +8,7 @@ use crate::{Cached, DiskFault, Liveness, Node, Pattern, Repairs, State, Symmetry
 use quorate_machine::{Machine, NodeId, Value};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 
 pub(crate) const CRASHES: &str = "crashes";
 pub(crate) const LOST_DISKS: &str = "lost disks";
@@ -505,8 +505,8 @@ pub struct Property<P: Protocol> {
     condition: Condition<P>,
     pub(crate) premise: Option<Over<P, bool>>,
     pub(crate) needs_network: bool,
-    /// See [`Property::is_undecided`].
-    pub(crate) is_undecided: AtomicBool,
+    /// The ways in which the condition has paired answers with requests, in all states together.
+    pub(crate) pairings: AtomicU8,
 }
 
 impl<P: Protocol> Property<P> {
@@ -521,7 +521,7 @@ impl<P: Protocol> Property<P> {
             condition: Condition::Plain(Box::new(condition)),
             premise: None,
             needs_network: false,
-            is_undecided: AtomicBool::new(false),
+            pairings: AtomicU8::new(0),
         }
     }
 
@@ -537,7 +537,7 @@ impl<P: Protocol> Property<P> {
             condition: Condition::Reasoned(Box::new(condition)),
             premise: None,
             needs_network: false,
-            is_undecided: AtomicBool::new(false),
+            pairings: AtomicU8::new(0),
         }
     }
 
@@ -552,7 +552,7 @@ impl<P: Protocol> Property<P> {
             condition: Condition::Plain(Box::new(condition)),
             premise: None,
             needs_network: false,
-            is_undecided: AtomicBool::new(false),
+            pairings: AtomicU8::new(0),
         }
     }
 
@@ -580,21 +580,25 @@ impl<P: Protocol> Property<P> {
     /// history is neither a violation nor an example, and a check reports an invariant with such a state as undecided.
     pub fn is_true(&self, state: &State<P>, protocol: &P) -> bool {
         let quiet = self.expectation == Expectation::Always;
-        let (is_true, is_ambiguous) = track_ambiguity(|| match &self.condition {
+        let (is_true, pairings) = track_pairings(|| match &self.condition {
             _ if !self.applies(state, protocol) => quiet,
             Condition::Plain(condition) => condition(state, protocol),
             Condition::Reasoned(condition) => condition(state, protocol).is_ok(),
         });
-        if is_ambiguous && !self.is_undecided() {
-            self.is_undecided.store(true, Ordering::Relaxed);
+        if pairings != 0 && pairings & !self.pairings.load(Ordering::Relaxed) != 0 {
+            self.pairings.fetch_or(pairings, Ordering::Relaxed);
         }
-        if is_ambiguous { quiet } else { is_true }
+        if pairings == AMBIGUOUS {
+            quiet
+        } else {
+            is_true
+        }
     }
 
-    /// Whether [`Property::is_true`] has met a state with an ambiguous history.
+    /// Whether [`Property::is_true`] has met an ambiguous history, or histories that are ambiguous together.
     #[doc(hidden)]
     pub fn is_undecided(&self) -> bool {
-        self.is_undecided.load(Ordering::Relaxed)
+        self.pairings.load(Ordering::Relaxed) == AMBIGUOUS
     }
 
     /// [`Property::is_true`] for a search. A panic counts as a violation or an example, so that the search reports its path.
@@ -627,7 +631,7 @@ impl<P: Protocol> Property<P> {
             },
             premise: self.premise.map(|over| erased(over, protocol)),
             needs_network: self.needs_network,
-            is_undecided: self.is_undecided,
+            pairings: self.pairings,
         }
     }
 

@@ -85,6 +85,21 @@ fn an_answer_belongs_to_a_request_to_its_own_node() {
 }
 
 #[test]
+fn nodes_do_not_tell_requests_apart_if_another_node_answers() {
+    // The first node loses its own read, and answers that of the second with a stale value if it has lost one.
+    let step = |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+        Some(Event::Command(READ)) if config.me == NodeId(1) => toy.phase = 1 - toy.count,
+        Some(Event::Command(READ)) => fx.send(NodeId(1), Message::Ask),
+        Some(Event::Command(value)) => fx.output(execute(&mut toy.count, &value)),
+        Some(Event::Receive { .. }) => fx.output(toy.count * (1 - toy.phase)),
+        _ => {}
+    };
+    let model = model(2, step).client_fn(at(1, &[READ, 1]));
+    let runs = judged(model.client_fn(at(2, &[READ])), History::clone, answers);
+    expect_because(&runs, LINEARIZABLE, Undecided, AMBIGUOUS);
+}
+
+#[test]
 fn equal_answers_to_overlapping_requests_are_undecided() {
     let step = |toy: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| match input {
         Some(Event::Command(2)) => fx.arm(Timer::Tick, TICKS),

@@ -2,6 +2,7 @@
 
 use super::LinearizabilityError;
 use crate::Seen;
+use crate::reads::{AMBIGUOUS, PAIRED_ACROSS_NODES, PAIRED_BY_NODE, note_pairings};
 use quorate_machine::{Machine, NodeId};
 
 /// A user's function that says whether an output can belong to a request.
@@ -48,6 +49,8 @@ pub(super) struct Operations<'a, M: Machine> {
     pub(super) answers: Vec<Answer<'a, M>>,
     /// The requests that are neither answered nor ended.
     open: Vec<usize>,
+    /// The ways in which answers were paired so far; see [`AMBIGUOUS`].
+    pairings: u8,
 }
 
 impl<'a, M: Machine> Operations<'a, M> {
@@ -60,6 +63,7 @@ impl<'a, M: Machine> Operations<'a, M> {
             requests: Vec::with_capacity(history.len()),
             answers: Vec::with_capacity(history.len()),
             open: Vec::new(),
+            pairings: 0,
         };
         for seen in history {
             match seen {
@@ -79,7 +83,7 @@ impl<'a, M: Machine> Operations<'a, M> {
                 Seen::Told { node, output } if all.fits_any(output, rules.ends) => {
                     // If it is unknown which request has ended, all stay open. That cannot hide a stale answer, because
                     // such an answer fits its own request too.
-                    if let [ended] = all.candidates(*node, output, rules.ends)[..] {
+                    if let [ended] = all.candidates(*node, output, rules.ends).0[..] {
                         all.open.retain(|request| *request != ended);
                     }
                 }
@@ -110,40 +114,55 @@ impl<'a, M: Machine> Operations<'a, M> {
         output: &'a M::Output,
         answers: &Fits<'_, M>,
     ) -> Result<(), LinearizabilityError> {
-        let is_waiting = || self.open.iter().any(|it| self.requests[*it].node == node);
-        match self.candidates(node, output, answers)[..] {
-            [request] => {
-                self.open.retain(|other| *other != request);
-                self.requests[request].answer = Some(self.answers.len());
-                self.answers.push(Answer {
-                    output,
-                    request,
-                    invoked: self.requests.len(),
-                });
-                Ok(())
-            }
-            // The user's function may have overlooked a wrong answer.
-            [] if is_waiting() && !self.fits_any(output, answers) => {
+        let (candidates, fitting) = self.candidates(node, output, answers);
+        let is_local = |it: &usize| self.requests[*it].node == node;
+        let Some(&request) = candidates.first() else {
+            // Unless this is a repeated or a late answer, the user's function may have overlooked a wrong one.
+            if self.open.iter().any(is_local) && !self.fits_any(output, answers) {
                 let output = format!("{output:?}");
-                Err(LinearizabilityError::UnmatchedOutput { node, output })
+                return Err(LinearizabilityError::UnmatchedOutput { node, output });
             }
-            [] => Ok(()),
-            _ => Err(LinearizabilityError::Ambiguous),
+            return Ok(());
+        };
+        self.pairings |= match candidates.len() {
+            1 if !is_local(&request) => PAIRED_ACROSS_NODES,
+            1 if fitting > 1 => PAIRED_BY_NODE,
+            1 => 0,
+            _ => AMBIGUOUS,
+        };
+        note_pairings(self.pairings);
+        if self.pairings == AMBIGUOUS {
+            return Err(LinearizabilityError::Ambiguous);
         }
+        self.open.retain(|other| *other != request);
+        self.requests[request].answer = Some(self.answers.len());
+        self.answers.push(Answer {
+            output,
+            request,
+            invoked: self.requests.len(),
+        });
+        Ok(())
     }
 
     fn fits_any(&self, output: &M::Output, fits: &Fits<'_, M>) -> bool {
         self.requests.iter().any(|it| fits(it.command, output))
     }
 
-    /// The open requests to `node` that `output` fits, or those to other nodes if there are none.
-    fn candidates(&self, node: NodeId, output: &M::Output, fits: &Fits<'_, M>) -> Vec<usize> {
+    /// The open requests to `node` that `output` fits, or those to other nodes if there are none. Also returns the number
+    /// of open requests that it fits on all nodes.
+    fn candidates(
+        &self,
+        node: NodeId,
+        output: &M::Output,
+        fits: &Fits<'_, M>,
+    ) -> (Vec<usize>, usize) {
         let mut found = self.open.clone();
         found.retain(|it| fits(self.requests[*it].command, output));
+        let fitting = found.len();
         let is_local = |it: &usize| self.requests[*it].node == node;
         if found.iter().any(is_local) {
             found.retain(is_local);
         }
-        found
+        (found, fitting)
     }
 }

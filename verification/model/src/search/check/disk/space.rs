@@ -29,9 +29,9 @@ pub(in crate::search::check) struct Recorded {
     is_mutated: bool,
     #[serde(default)]
     uses_debug: bool,
-    /// For each property, whether it has met an ambiguous history.
+    /// For each property, the ways in which it has paired answers with requests.
     #[serde(default)]
-    is_undecided: Vec<bool>,
+    pairings: Vec<u8>,
 }
 
 /// The first state that violates an invariant, or is an example of a `sometimes` property.
@@ -299,7 +299,11 @@ impl Space {
     pub(super) fn recorded(&self) -> Recorded {
         let slots = self.0.system.slots.iter();
         Recorded {
-            is_undecided: Vec::from_iter(slots.clone().map(|slot| slot.property.is_undecided())),
+            pairings: Vec::from_iter(
+                slots
+                    .clone()
+                    .map(|slot| slot.property.pairings.load(Ordering::Relaxed)),
+            ),
             tally: self
                 .0
                 .system
@@ -323,8 +327,8 @@ impl Space {
         for (slot, has_applied) in self.0.system.slots.iter_mut().zip(&recorded.has_applied) {
             *slot.has_applied.get_mut() = *has_applied;
         }
-        for (slot, is_undecided) in self.0.system.slots.iter_mut().zip(&recorded.is_undecided) {
-            *slot.property.is_undecided.get_mut() |= *is_undecided;
+        for (slot, pairings) in self.0.system.slots.iter_mut().zip(&recorded.pairings) {
+            *slot.property.pairings.get_mut() |= *pairings;
         }
         *self.0.system.parts.is_mutated.get_mut() = recorded.is_mutated;
         *self.0.system.parts.uses_debug.get_mut() |= recorded.uses_debug;
