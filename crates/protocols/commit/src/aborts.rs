@@ -11,6 +11,9 @@
 //! Only the coordinator proposes for a blocking transaction, and only after it has aborted. So any Paxos state shows the
 //! abort, and the participants need no further round.
 //!
+//! Unconfirmed aborts never stop other transactions. If too many wait, the oldest are reported as unknown, and confirmed
+//! together like those of a restart.
+//!
 //! Property: *a reported outcome is true*.
 
 use crate::{
@@ -22,19 +25,22 @@ use std::collections::BTreeMap;
 
 type Fx<W> = Effects<Commit<W>>;
 
+/// The most aborts that wait for their own confirmation.
+const UNCONFIRMED_MAX: usize = 4096;
+
 /// The aborts that a majority is not known to have stored yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Unconfirmed {
     /// The aborts of this incarnation, each with its report.
-    pub(crate) own: BTreeMap<TxnId, (RequestId, Reason)>,
-    /// The id that stands for all transactions of earlier incarnations.
+    own: BTreeMap<TxnId, (RequestId, Reason)>,
+    /// The id that stands for all transactions of earlier epochs.
     earlier: Option<TxnId>,
 }
 
 impl Unconfirmed {
     /// The lowest id whose Paxos state must not be released.
     pub(crate) fn first(&self) -> Option<TxnId> {
-        self.earlier.or(self.own.keys().next().copied())
+        self.own.keys().take(1).chain(&self.earlier).min().copied()
     }
 
     pub(crate) fn covers(&self, txn: TxnId) -> bool {
@@ -80,7 +86,28 @@ impl<W: Work> Commit<W> {
         }
     }
 
-    /// Proposes to abort all transactions of earlier incarnations, unless one of them is committed or may still commit.
+    /// Keeps the report of an abort until it is confirmed.
+    pub(crate) fn defer_abort(
+        &mut self,
+        txn: TxnId,
+        request: RequestId,
+        reason: Reason,
+        fx: &mut Fx<W>,
+    ) {
+        let own = &mut self.coordinator.unconfirmed.own;
+        own.insert(txn, (request, reason));
+        if own.len() > UNCONFIRMED_MAX
+            && let Some((oldest, (request, _))) = own.pop_first()
+        {
+            if !self.coordinator.unconfirmed.covers(oldest) {
+                let epoch = self.coordinator.end_epoch();
+                self.coordinator.unconfirmed.earlier = Some(end_of_epoch(txn.coordinator, epoch));
+            }
+            self.finish(oldest, request, Outcome::Unknown, fx);
+        }
+    }
+
+    /// Proposes to abort all transactions of earlier epochs, unless one of them is committed or may still commit.
     pub(crate) fn propose_earlier_aborts(&mut self, config: &Config, fx: &mut Fx<W>) {
         if let Some(earlier) = self.coordinator.unconfirmed.earlier
             && self.coordinator.open().next().map(|(txn, _)| txn > earlier) != Some(false)
@@ -92,9 +119,18 @@ impl<W: Work> Commit<W> {
     /// Proposes an unconfirmed abort, and arms a timer to do so again in case Paxos is busy or full.
     pub(crate) fn propose_abort(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Unconfirmed { own, earlier } = &self.coordinator.unconfirmed;
-        if own.contains_key(&txn) || *earlier == Some(txn) {
-            fx.arm(Timer::Votes(txn), config.vote_ticks.clone());
+        let is_own = own.contains_key(&txn);
+        if !is_own && *earlier != Some(txn) {
+            return;
+        }
+        fx.arm(Timer::Votes(txn), config.vote_ticks.clone());
+        // A commit that a participant has not acknowledged holds back the release. Leave room for non-blocking transactions.
+        let paxos = self.consensus.get(&config.id);
+        let keys = paxos.map_or(0, |paxos| paxos.state().instances.len());
+        if !is_own || keys < config.consensus.keys_max.div_ceil(2) {
             self.propose(config, txn, Decision::Abort, fx);
+        } else if self.coordinator.unconfirmed.first() == Some(txn) {
+            self.release(config, fx);
         }
     }
 
@@ -102,7 +138,7 @@ impl<W: Work> Commit<W> {
     pub(crate) fn confirm_abort(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {
         let Unconfirmed { own, earlier } = &mut self.coordinator.unconfirmed;
         if let Some((request, reason)) = own.remove(&txn) {
-            self.report_abort(txn, request, reason, fx);
+            self.finish(txn, request, Outcome::Aborted(reason), fx);
         } else if earlier.take_if(|earlier| *earlier == txn).is_some() {
             fx.disarm(Timer::Votes(txn));
         } else {
@@ -111,11 +147,12 @@ impl<W: Work> Commit<W> {
         self.release(config, fx);
     }
 
-    pub(crate) fn report_abort(
+    /// Reports `outcome` for an aborted transaction, and forgets its request.
+    pub(crate) fn finish(
         &mut self,
         txn: TxnId,
         request: RequestId,
-        reason: Reason,
+        outcome: Outcome,
         fx: &mut Fx<W>,
     ) {
         self.coordinator.requests.remove(&request);
@@ -123,7 +160,7 @@ impl<W: Work> Commit<W> {
         fx.output(Output::Finished {
             request,
             txn,
-            outcome: Outcome::Aborted(reason),
+            outcome,
         });
     }
 

@@ -178,9 +178,10 @@ impl Coordinator {
         }
     }
 
-    /// The number of transactions that count towards [`Config::max_coordinated`].
-    fn unfinished(&self) -> usize {
-        self.open.len() + self.unconfirmed.own.len()
+    /// Makes the next transaction begin a new epoch, and returns the current one.
+    pub(crate) fn end_epoch(&mut self) -> u64 {
+        (self.begun, self.prompt) = (0, false);
+        self.epoch
     }
 
     /// Allocates the next transaction id. For the first id of an incarnation, it also returns an `Epoch` record, which
@@ -249,7 +250,7 @@ impl<W: Work> Commit<W> {
         let participants: Vec<NodeId> = work.iter().map(|(node, _)| *node).collect();
         let rejection = if !config.are_valid_participants(&participants) {
             Some(Rejection::Invalid)
-        } else if self.coordinator.unfinished() >= config.max_coordinated {
+        } else if self.coordinator.open.len() >= config.max_coordinated {
             Some(Rejection::Busy)
         } else {
             None
@@ -454,7 +455,6 @@ impl<W: Work> Commit<W> {
             Decision::Abort => {
                 fx.persist(Record::Abandoned(txn));
                 self.abort(config, txn, Reason::Overtaken, fx);
-                self.propose_earlier_aborts(config, fx);
             }
         }
     }
@@ -498,10 +498,9 @@ impl<W: Work> Commit<W> {
             return;
         };
         if self.is_abort_final(config, &open) {
-            self.report_abort(txn, open.request, reason, fx);
+            self.finish(txn, open.request, Outcome::Aborted(reason), fx);
         } else {
-            let unconfirmed = &mut self.coordinator.unconfirmed;
-            unconfirmed.own.insert(txn, (open.request, reason));
+            self.defer_abort(txn, open.request, reason, fx);
         }
         let decision = Decision::Abort;
         let told = open.participants.into_iter();
@@ -509,6 +508,7 @@ impl<W: Work> Commit<W> {
             fx.send(node, Message::Decided { txn, decision });
         }
         self.propose_abort(config, txn, fx);
+        self.propose_earlier_aborts(config, fx);
     }
 
     pub(crate) fn on_votes_timeout(&mut self, config: &Config, txn: TxnId, fx: &mut Fx<W>) {

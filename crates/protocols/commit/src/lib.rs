@@ -181,8 +181,9 @@
 //!
 //! They commit a blocking transaction if none of them knows of an abort. So with [`Config::after_changes`], a coordinator
 //! reports such an abort only once a majority has stored it (`aborts.rs`). Until then the outcome is unknown. These aborts have
-//! Paxos state too, which a participant that stays down can keep from being released. At the limit of
-//! [`keys_max`](paxos::Config::keys_max), further aborts stay unknown until that participant returns or is removed.
+//! Paxos state too, which a participant that stays down can keep from being released. At half of
+//! [`keys_max`](paxos::Config::keys_max), further aborts stay unknown until that participant returns or is removed. Other
+//! transactions continue.
 //!
 //! Properties: *a reported outcome is true*; *a commit ends exactly when all remaining participants have acknowledged*;
 //! *every prepared resource receives a decision*.

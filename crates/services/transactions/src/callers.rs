@@ -266,13 +266,20 @@ impl Callers {
     /// This member is none any more: nobody learns here what becomes of open transactions.
     pub(crate) fn leave(&self) {
         for request in self.waiting() {
-            // The participants may commit it, so its id must not look unused.
             let mut table = self.0.lock();
             table.last.number = table.last.number.saturating_add(1);
-            table.horizon = table.last;
+            let last = table.last;
             drop(table);
-            self.refused(request, RunError::Unknown);
+            self.abandon(request, last);
         }
+    }
+
+    /// Gives up on the outcome of `request`, which began at `txn` or earlier. It may still commit, so its id must not look unused.
+    pub(crate) fn abandon(&self, request: RequestId, txn: impl Into<Mark>) {
+        let mut table = self.0.lock();
+        table.horizon = table.horizon.max(txn.into());
+        drop(table);
+        self.refused(request, RunError::Unknown);
     }
 
     /// Stops for good; waiting callers get an unknown outcome.

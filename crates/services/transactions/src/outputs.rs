@@ -92,8 +92,7 @@ impl Outputs {
                     self.callers
                         .ended(request, txn, Outcome::Aborted { reason });
                 }
-                // Not yet.
-                commit::Outcome::Unknown => {}
+                commit::Outcome::Unknown => self.callers.abandon(request, txn),
             },
         }
     }

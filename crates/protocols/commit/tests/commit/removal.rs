@@ -2,7 +2,8 @@
 //! decisions, whenever the participant crashes.
 
 use quorate_commit::{
-    Command, Commit, Config, Decision, Durable, Message, Mode, Output, Record, Timer, TxnId, Vote,
+    Command, Commit, Config, Decision, Durable, Message, Mode, Outcome, Output, Record, RequestId,
+    Timer, TxnId, Vote,
 };
 use quorate_machine::{Effects, Event, Host, Machine, ManualEnvironment, NodeId, Promise};
 use quorate_paxos as paxos;
@@ -183,6 +184,43 @@ fn a_stored_abort_counts_only_at_the_first_start_without_the_coordinator() {
             assert_eq!(node.finish(), [expected], "{record:?}");
         }
     }
+}
+
+/// Steps a coordinator that is the only member that runs. Returns the outcomes that it reports.
+fn outcomes(node: &mut Commit<()>, config: &Config, event: Event<Commit<()>>) -> Vec<Outcome> {
+    let mut fx = Effects::new();
+    node.step(config, event, &mut fx);
+    let outcomes = fx.promises().filter_map(|promise| match promise {
+        Promise::Output(Output::Finished { outcome, .. }) => Some(*outcome),
+        _ => None,
+    });
+    outcomes.collect()
+}
+
+#[test]
+fn unconfirmed_aborts_do_not_stop_other_transactions() {
+    let mut config = Config::new(COORDINATOR, [COORDINATOR, PARTICIPANT]).after_changes(0);
+    (config.max_coordinated, config.consensus.keys_max) = (1, 4);
+    let mut node = Commit::start(&config, &Durable::default(), &mut Effects::new());
+    let mut run = |request, vote| {
+        let begin = Command::Begin {
+            request: RequestId(request),
+            mode: Mode::Blocking,
+            work: vec![(PARTICIPANT, ())],
+        };
+        outcomes(&mut node, &config, Event::Command(begin));
+        let txn = node.coordinator().last(COORDINATOR).expect("it has begun");
+        let (from, message) = (PARTICIPANT, Message::Voted { txn, vote });
+        outcomes(&mut node, &config, Event::Receive { from, message })
+    };
+    let reported = Vec::from_iter((0..4100).flat_map(|request| run(request, Vote::No)));
+    assert_eq!(reported, [Outcome::Unknown; 4]);
+    assert_eq!(run(4100, Vote::Yes), [Outcome::Committed]);
+    let (request, txn) = (RequestId(0), TXN);
+    let ask = Event::Command(Command::Ask { request, txn });
+    assert_eq!(outcomes(&mut node, &config, ask), [Outcome::Unknown]);
+    let (_, paxos) = node.consensus().next().expect("aborts were proposed");
+    assert_eq!(paxos.state().instances.len(), 3, "one key stays free");
 }
 
 /// `quorate-views` restarts the machine in a new view before the records of that change are durable, so whatever depends

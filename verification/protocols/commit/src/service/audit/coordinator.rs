@@ -209,7 +209,7 @@ impl CoordinatorAudit {
         let is_valid = participants.len() == work.len()
             && (1..=step.config.max_participants).contains(&work.len())
             && participants.iter().all(|node| step.is_member(*node));
-        if !is_valid || self.open.len() + self.unconfirmed.len() >= step.config.max_coordinated {
+        if !is_valid || self.open.len() >= step.config.max_coordinated {
             let rejection = match is_valid {
                 true => Rejection::Busy,
                 false => Rejection::Invalid,
