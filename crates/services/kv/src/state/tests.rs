@@ -88,9 +88,7 @@ proptest! {
             prop_assert_eq!(map.items.len(), plain.len());
             let revisions = map.items().map(|item| (item.key, item.revision));
             prop_assert!(revisions.eq(plain.clone()));
-            let Response::Items { items, .. } = map.range(&bytes(from), &Bytes::new(), 2000) else {
-                panic!("a range has items");
-            };
+            let (items, _) = map.range(&bytes(from), &Bytes::new(), 2000);
             let keys = items.into_iter().map(|item| item.key);
             prop_assert!(keys.eq(plain.range(bytes(from)..).map(|(key, _)| key.clone())));
         }
