@@ -6,10 +6,11 @@ use crate::lost_writes::{copy_running, put_back};
 use crate::monitoring::scrape;
 use quorate_kv::proto::{AwaitRequest, WatchRequest, await_request, kv_client::KvClient};
 use quorate_kv::spaces::{Kind, Settings};
+use quorate_register::proto::registers_client::RegistersClient;
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::http;
 use quorate_tests::simulated;
-use quorate_tests::wait::until;
+use quorate_tests::wait::{eventually, until};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::time::Duration;
@@ -350,4 +351,12 @@ async fn registers_and_the_feed_are_compared() {
         last["works"] == false && last["verdict"].as_str().unwrap().starts_with(&expected)
     })
     .await;
+    let address = format!("http://{}", endpoints_from(&it, witness)[0]);
+    let stub = RegistersClient::connect(address).await.unwrap();
+    let refuses = || async {
+        let read = quorate_register::proto::ReadRequest { key: "day".into() };
+        let refusal = stub.clone().read(read).await.err()?;
+        refusal.message().contains("differs").then_some(())
+    };
+    eventually("the differing member refuses reads", refuses).await;
 }

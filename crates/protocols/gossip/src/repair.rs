@@ -17,6 +17,8 @@
 //! - A write without an intact copy is lost, and a token that covers it is never satisfied. If the write had replaced a
 //!   value, the key has either that value or none.
 //! - If a lost record hides whether a put replaced the version of another actor, both stay as siblings.
+//! - Records from before a compaction can look like the beginning of a log. If that whole compaction is lost, a delete in them
+//!   that has reached no other member can miss the value which it had removed.
 //! - If a write is lost on all members, two of them that are repaired at the same time both copy the later ones. Until the
 //!   copies meet, a write replaces only one of them.
 
@@ -321,10 +323,9 @@ impl Facts {
             let versions = || entry.versions().iter();
             for delete in versions().filter(|one| one.content.is_tombstone()) {
                 let is_deleted = |value: &&Version| {
-                    !value.content.is_tombstone()
-                        && value.time <= delete.time
-                        && !self.siblings.contains(&(delete.dot, value.dot))
-                        && !(self.settled.contains(delete.dot) && claimed.contains(value.dot))
+                    let is_concurrent = self.siblings.contains(&(delete.dot, value.dot))
+                        || self.settled.contains(delete.dot) && claimed.contains(value.dot);
+                    !is_concurrent && !value.content.is_tombstone() && value.time <= delete.time
                 };
                 deleted.extend(versions().filter(is_deleted).map(|value| value.dot));
             }

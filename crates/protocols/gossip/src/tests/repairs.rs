@@ -204,7 +204,7 @@ fn leftovers_of_a_compaction_do_not_pass_for_the_beginning_of_the_log() {
     run.isolated.insert(N1);
     delete_seen(&mut run, N1, "a");
     run.compact(N1, 1);
-    for step in 1..run.steps(N1).len() {
+    for step in 2..run.steps(N1).len() {
         let mut run = run.clone();
         let damaged = Vec::from_iter(step..run.steps(N1).len());
         repair_with_all(&mut run, &damaged);
