@@ -3,7 +3,7 @@
 use super::toy::{self, Config, Input, Message, Model, TICKS, Timer, Toy};
 use super::toy::{checks, counterexamples, counters, expect, expect_because, model, replay, run};
 use quorate_check::{Checks, Run, Settings, SimulatedModel, Summary, Table};
-use quorate_check::{assumptions, covered, passed};
+use quorate_check::{assumptions, passed};
 use quorate_machine::{Effects, Event, NodeId};
 use quorate_model::Verdict::{Holds, Undecided, Violated};
 use quorate_model::{Bounds, Fairness, NO_DEADLOCK_WITHOUT_LOSSES, Pattern, Replay, State};
