@@ -138,7 +138,7 @@ fn too_few_crashes_leave_progress_and_deadlocks_undecided() {
     let once = writer(1, false).never_crashing([NODES[0]]).staying_down(2);
     let runs = run(checks().safety(once.no_deadlock_without_losses(is_done)));
     expect_because(&runs, NO_DEADLOCK_WITHOUT_LOSSES, Undecided, "crashes=2");
-    expect(&runs, quorate_model::BACKED, Holds);
+    assert_eq!(runs[0].findings[0].verdict, Holds);
 
     let runs = simulate(20, || write(2).staying_down(1).never_crashing(NODES));
     expect_because(

@@ -213,7 +213,7 @@ fn a_request_that_stays_open_does_not_let_a_stale_read_pass() {
     let searched = || checks().safety(make());
     for runs in [searched(), searched().in_actor_model()].map(run) {
         expect_because(&runs, LINEARIZABLE, Undecided, AMBIGUOUS);
-        expect(&runs, BACKED, Holds);
+        assert_eq!(runs[0].finding(BACKED).unwrap().verdict, Holds);
     }
     let file = &counterexamples(&ending(proxy(false)))[0];
     let replayed = replay(searched(), file);

@@ -113,7 +113,19 @@ fn file_of_a_check_leads_to_its_violation_from_any_initial_state() {
     ];
     assert_eq!(texts(&place["steps"]), steps);
     assert_eq!(place["now"]["properties"][0]["holds"], false);
-    assert_eq!(place, after(address, "/state", "counter", &steps));
+    assert!(place["unreached"].is_null());
+    let again = format!(
+        "configuration: counter\nviolates: not 13\n{}",
+        steps.join("\n")
+    );
+    assert_eq!(place, body(&ask(address, "POST", "/state", &again)));
+    let shorter = body(&ask(
+        address,
+        "POST",
+        "/state",
+        file.strip_suffix("\nadd").unwrap(),
+    ));
+    assert_eq!(shorter["unreached"], "not 13");
 }
 
 #[test]
