@@ -43,17 +43,15 @@ fn search(page: &Explorer) -> Value {
 fn compare(program: &Path, run: &Value, options: &[&str]) -> Option<bool> {
     let [protocol, part] = ["protocol", "part"].map(|field| run[field].as_str().unwrap());
     let selection = [protocol, "--stateright", "--configuration", part];
-    let status = search(&Explorer::start_in(
-        program,
-        &[&selection, options].concat(),
-    )?);
+    let page = Explorer::start_in(program, &[&selection, options].concat());
+    let has = |field: &str, text| run[field].to_string().contains(text);
+    let has_no_actor_model = has("counts", "steps: lost disk")
+        || has("counts", "DamageRecords")
+        || has("findings", "every step follows the proved rules")
+        || !has("within", "messages in flight");
+    assert_eq!(page.is_none(), has_no_actor_model, "{protocol}: {part}");
+    let status = search(&page?);
     assert_eq!(status["model"], format!("{protocol}: {part}"));
-    // A search without these faults could have the same verdicts by chance.
-    let counts = run["counts"].to_string();
-    assert!(
-        !counts.contains("lost disk") && !counts.contains("DamageRecords"),
-        "{protocol}: {part}"
-    );
     let is_done = status["done"] == true;
     for finding in run["findings"].as_array().unwrap() {
         let mut listed = status["properties"].as_array().unwrap().iter();
@@ -94,7 +92,6 @@ fn the_page_refuses_faults_of_disks_and_leaves_the_same_properties_undecided() {
         ][..],
         &["raft", "--configuration", "three damaged records"],
         &["broadcast", "--configuration", "a lost disk"],
-        &["raft", "--configuration", "the proved rules"],
         &["known-bad-designs", "--network", "ordered"],
     ] {
         let page = Explorer::start_in(program, &[arguments, &["--stateright"]].concat());
