@@ -47,7 +47,7 @@ use state::{Changes, Prepared, Record, Refused, State};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
@@ -109,6 +109,8 @@ struct Shared {
     /// Told whenever locks are given up.
     unlocked: Notify,
     dir: PathBuf,
+    /// Weak, so that fjall's threads end with the participant.
+    db: Weak<Database>,
     /// See [`Store::damage`].
     damage: OnceLock<String>,
     /// See [`Store::scrubs`].
@@ -211,7 +213,9 @@ impl Store {
             .log()
             .append_lazily(group, Vec::new(), Box::new(release))?;
         number.store(last, Ordering::Release);
+        let db = Arc::new(db);
         let store = Store(Arc::new(Shared {
+            db: Arc::downgrade(&db),
             state: Mutex::new(state),
             unlocked: Notify::new(),
             dir: dir.to_owned(),
@@ -355,7 +359,7 @@ pub struct EmbeddedStore {
     member: NodeId,
     files: Files,
     store: Store,
-    db: Database,
+    db: Arc<Database>,
     own: Keyspace,
     /// The batch of the latest checkpoint, outside the store's files.
     last_checkpoint: HintFile<1>,

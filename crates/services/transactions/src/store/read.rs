@@ -7,6 +7,7 @@
 use super::state::Changes;
 use super::{Read, Store, StoreError};
 use bytes::Bytes;
+use fjall::Readable;
 use quorate::spans::{CANCELLED, TIMED_OUT, wait_span};
 use quorate_commit::TxnId;
 use std::ops::{Bound, RangeBounds};
@@ -84,7 +85,11 @@ impl Store {
         Snapshot {
             store: self.clone(),
             changes: changes.collect(),
-            files: state.files.range(range),
+            // A keyspace's own range would see later checkpoints. There are none once the participant has ended.
+            files: match self.0.db.upgrade() {
+                Some(db) => db.snapshot().range(&state.files, range),
+                None => state.files.range(range),
+            },
             next_in_files: None,
             doubt: None,
         }
@@ -134,7 +139,6 @@ pub(crate) struct Snapshot {
     store: Store,
     /// The changes that hide the contents of the files.
     changes: Changes,
-    /// fjall's iterator does not see later checkpoints.
     files: fjall::Iter,
     next_in_files: Option<Item>,
     /// The error about the first key that was omitted.
