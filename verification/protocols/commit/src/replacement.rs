@@ -38,6 +38,9 @@ const OPERATOR: u8 = 4;
 /// just one change.
 const SETTLED: &str = "settled views";
 
+/// The name of a bound that lets only the coordinator crash, and only before its forced removal.
+const OTHER_CRASHES: &str = "other crashes than the coordinator's before its removal";
+
 /// A caller and a resource of a remaining member never receive different decisions.
 const TRUE_OUTCOME: &str = "a reported outcome is true";
 
@@ -82,13 +85,13 @@ pub fn scope(scope: Scope) -> Vec<ReplacementModel> {
         ..calm(Role::Coordinator)
     };
     let quick = [
-        ("a forced removal", forced),
         ("a participant", calm(Role::Participant)),
         ("a coordinator that takes part", calm(Role::Both)),
     ];
     let ci = [
+        ("a forced removal", forced),
         (
-            "a forced removal, a crash and a query",
+            "a query after a crash, and then a removal",
             Plan {
                 crashes: 1,
                 questions: 1,
@@ -96,7 +99,7 @@ pub fn scope(scope: Scope) -> Vec<ReplacementModel> {
             },
         ),
         (
-            "a forced removal and consensus",
+            "consensus, and then a removal",
             Plan {
                 mode: Mode::NonBlocking,
                 ..forced
@@ -199,7 +202,12 @@ impl ReplacementModel {
         ];
         let has_consensus = plan.mode == Mode::NonBlocking || plan.is_forced;
         own.extend(has_consensus.then_some(("consensus retransmissions", 0)));
-        own.extend((plan.is_forced).then_some(("outcome queries", plan.questions.into())));
+        if plan.is_forced {
+            own.extend([
+                ("outcome queries", plan.questions.into()),
+                (OTHER_CRASHES, 0),
+            ]);
+        }
         ReplacementModel {
             name: match plan.is_forced {
                 true => name.to_owned(),
@@ -477,7 +485,9 @@ impl Protocol for ReplacementModel {
 
     fn fires(&self, state: &Found, _: NodeId, timer: views::Timer<Timer>) -> bool {
         match timer {
-            views::Timer::Part(Timer::Votes(_)) => !state.clients().is_replaced,
+            views::Timer::Part(Timer::Votes(_)) => {
+                !state.clients().is_replaced && self.plan.questions == 0
+            }
             views::Timer::Part(Timer::Waiting(_)) => self.has_changed(state),
             views::Timer::Part(Timer::Consensus { .. }) | views::Timer::Fetch => false,
         }
@@ -488,6 +498,11 @@ impl Protocol for ReplacementModel {
     }
 
     fn exceeded(&self, state: &Found) -> Option<&'static str> {
+        let is_down = |id: &NodeId| node(state, *id).up().is_none();
+        let may_crash = |id: &NodeId| *id == COORDINATOR && !state.clients().is_replaced;
+        if self.plan.is_forced && NODES.iter().any(|id| is_down(id) && !may_crash(id)) {
+            return Some(OTHER_CRASHES);
+        }
         state.clients().has_settled.then_some(SETTLED)
     }
 

@@ -107,6 +107,7 @@ impl Participant {
         self.receive_prepare();
         self.vote_yes();
         self.remove_coordinator();
+        self.sync();
         self.time_out();
         self.sync();
         let decisions = self.env.left.iter().filter_map(|promise| match promise {
