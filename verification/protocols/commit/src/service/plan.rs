@@ -79,6 +79,8 @@ pub(super) enum Start {
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) outlives_member: bool,
+    /// See [`commit::Config::is_removable`].
+    pub(super) is_removable: bool,
     /// See [`audited::Config::probes`].
     pub(super) probes: bool,
     pub(super) remembered: usize,
@@ -93,6 +95,7 @@ pub(super) struct Settings {
 impl Settings {
     pub(super) fn config(&self, id: NodeId, members: Vec<NodeId>, changes: u64) -> audited::Config {
         let mut external = external::Config::new(commit::Config {
+            is_removable: self.is_removable,
             remembered: self.remembered,
             max_coordinated: self.max_coordinated,
             max_joined: self.max_joined,

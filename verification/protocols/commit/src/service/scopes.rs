@@ -67,9 +67,23 @@ fn quick() -> Vec<Search> {
             Plan {
                 settings: Settings {
                     outlives_member: false,
+                    // The next search has the consensus on aborts, which would multiply these states.
+                    is_removable: false,
                     ..fresh(&[]).settings
                 },
                 extras: 1,
+                goals: &[Goal::Committed, Goal::TimedOut],
+                ..fresh(&[N2])
+            },
+            &[DECIDED, ANSWERED, IDLE],
+        ),
+        (
+            "an abort waits for a majority",
+            Plan {
+                settings: Settings {
+                    outlives_member: false,
+                    ..fresh(&[]).settings
+                },
                 goals: &[Goal::Committed, Goal::TimedOut],
                 ..fresh(&[N2])
             },
@@ -209,6 +223,7 @@ fn fresh(participants: &[NodeId]) -> Plan {
     Plan {
         settings: Settings {
             outlives_member: true,
+            is_removable: true,
             probes: true,
             remembered: 2,
             max_coordinated: 2,

@@ -81,6 +81,7 @@ fn settings(random: &mut Random, think_millis: u64) -> Settings {
         max_joined: limit(&[3, 64, 64]),
         max_participants: limit(&[2, 3, 64]),
         outlives_member: random.percent(75),
+        is_removable: true,
         probes: random.percent(10),
         vote_ticks: votes..=votes + votes / 2,
         patience_ticks: inquiry_timeout..=inquiry_timeout + votes,

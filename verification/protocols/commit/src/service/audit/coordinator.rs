@@ -35,6 +35,10 @@ pub(super) struct CoordinatorAudit {
 /// The outcome that a step must report, if any.
 type Due = Option<(TxnId, Outcome)>;
 
+fn confirms_aborts(step: &Step<'_>) -> bool {
+    step.config.is_removable && !step.outlives_member
+}
+
 /// Whether Paxos has shown the node that a majority has stored the abort of `txn`.
 fn is_confirmed(step: &Step<'_>, txn: TxnId) -> bool {
     let released = Message::Consensus(paxos::Message::Released { key: txn });
@@ -114,7 +118,7 @@ impl CoordinatorAudit {
                 self.inquire(step, from, txn)?;
             }
             _ => {
-                if step.event.is_none() && self.epoch > 0 && !step.outlives_member {
+                if step.event.is_none() && self.epoch > 0 && confirms_aborts(step) {
                     self.earlier = Some(TxnId {
                         coordinator: step.config.id,
                         epoch: self.epoch,
@@ -380,7 +384,7 @@ impl CoordinatorAudit {
             return Ok(due);
         };
         let open = &self.open[&txn];
-        if step.outlives_member
+        if !confirms_aborts(step)
             || open.mode == Mode::NonBlocking
             || open.participants == [step.config.id]
         {
