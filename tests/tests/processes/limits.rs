@@ -131,7 +131,8 @@ async fn disks_that_clients_have_filled_allow_reads_backups_and_deletes_which_fr
     let keys = fill(&client).await;
     assert!(keys * VALUE_BYTES > 8 * MIB, "only {keys} keys fit");
     assert!(client.get("k/0").await.unwrap().is_some());
-    let (code, _, errors) = crate::backups::run(&cluster, &cluster, "backup save saved");
+    let save = "backup save saved --without transactions";
+    let (code, _, errors) = crate::backups::run(&cluster, &cluster, save);
     assert_eq!(code, 0, "{errors}");
     client.delete_prefix("k/").await.unwrap();
     sleep(Duration::from_secs(20)).await;
