@@ -154,7 +154,7 @@ async fn reflection_lists_and_describes_every_service() {
     };
     let names = list.service.into_iter().map(|service| service.name);
     let ours: Vec<_> = names.filter(|name| name.starts_with("quorate.")).collect();
-    assert_eq!(ours.len(), 8, "{ours:?}");
+    assert_eq!(ours.len(), 9, "{ours:?}");
     for name in ours {
         let answer = ask(MessageRequest::FileContainingSymbol(name)).await;
         assert!(matches!(answer, MessageResponse::FileDescriptorResponse(_)));
