@@ -49,7 +49,7 @@ impl Founding for FoundingService {
                     "the founding has begun with member {id}: start it, or begin again with empty data directories"
                 )));
             }
-            let proposed = task::spawn_blocking(move || transport.init(without));
+            let proposed = task::spawn_blocking(move || transport.init(&without));
             let stopped = || elsewhere("the member has stopped", "");
             check_founded(proposed.finish().await.ok_or_else(stopped)?)?;
             drop(timeout(ACCEPTANCE, node.founded()).await);

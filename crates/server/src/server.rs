@@ -4,7 +4,7 @@ use quorate::node::{Finding, RestoreError, Tls};
 use quorate::protocol::driver::DrivenMachine;
 use quorate::protocol::raft::Raft;
 use quorate::replica::{Consensus, ConsensusError, Unsupported};
-use quorate::{GroupId, Node, NodeId, Replica, StateMachine, Wire};
+use quorate::{GroupId, Node, Replica, StateMachine, Wire};
 use quorate_access::{Access, warn_if_reachable};
 use quorate_coordination::saga::Worker;
 use quorate_kv::Map;
@@ -28,8 +28,6 @@ pub enum Start {
     Normal,
     /// With a new data directory, wait until an existing cluster adds this member (`quorate member add`).
     Join,
-    /// Like [`Start::Normal`], but the founding does not wait for these members. Writes that only they have acknowledged are given up.
-    FoundWithout(Vec<NodeId>),
     /// Fill an empty data directory from all other members, which must be running. Only groups that are started before
     /// the server runs are restored, so use the member's own program for this, not `quorate member restore`.
     Restore,
@@ -155,14 +153,6 @@ impl Server {
             let certificates = clients.chain(peers).collect();
             let worker = config.worker()?;
             let access = config.access()?;
-            if let Start::FoundWithout(absent) = &start
-                && let Some(id) = absent
-                    .iter()
-                    .find(|id| !config.node.members.contains_key(id))
-                && !config.node.founders().contains(id)
-            {
-                return Err(Error::Config(format!("there is no member {}", id.0)));
-            }
 
             let options = config.node.clone();
             let node = match start {
@@ -203,9 +193,6 @@ impl Server {
                     client_port.local_addr().ok(),
                     "read and write all data, and remove members",
                 ),
-            }
-            if let Start::FoundWithout(absent) = &start {
-                node.found_without(absent.iter().copied());
             }
             let mut server = Server {
                 config,

@@ -369,8 +369,9 @@ async fn directories_of_release_0_1_serve_once_all_members_have_started() {
 async fn directories_of_release_0_1_serve_without_a_member_that_the_operator_gives_up() {
     let mut cluster = cluster_without_identities().await;
     for id in [1, 2] {
-        cluster.start_member_under(id, &["sh", "-c", r#"exec "$0" "$@" --found-without 3"#]);
+        cluster.start_member(id);
     }
+    cluster.init(&[3]);
     let held = cluster.retrying_client().get("key").await.unwrap();
     assert_eq!(held.unwrap().value, "value");
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate::{Node, NodeId};
+use quorate::Node;
 use quorate_process::log;
 use quorate_server::{Config, Event, Server, Start};
 use quorate_tool_support::{Failure, Outcome, Runtime, write};
@@ -21,12 +21,8 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "FILE", required_unless_present = "example_config")]
     config: Option<PathBuf>,
 
-    /// Adds to `cluster init --without`. Unit files keep this option after the founding, so it must stay valid.
-    #[arg(long, hide = true, value_delimiter = ',', requires = "config")]
-    found_without: Vec<u32>,
-
     /// Join an existing cluster, and wait for `quorate member add`. Has no effect if the member already has data.
-    #[arg(long, requires = "config", conflicts_with = "found_without")]
+    #[arg(long, requires = "config")]
     join: bool,
 
     /// Print an example configuration with comments.
@@ -101,10 +97,9 @@ impl NodeArgs {
         };
         log::start_queue();
         let config = (*read)?;
-        let start = match self.found_without.as_slice() {
-            _ if self.join => Start::Join,
-            [] => Start::Normal,
-            absent => Start::FoundWithout(absent.iter().copied().map(NodeId).collect()),
+        let start = match self.join {
+            true => Start::Join,
+            false => Start::Normal,
         };
         quorate::process::raise_open_files_limit();
         Runtime::with_threads(config.threads())?.block_on(async {

@@ -443,18 +443,17 @@ impl Members {
     }
 
     /// See [`Transport::init`](crate::Transport::init).
-    pub(crate) fn init(&self, mut without: BTreeSet<NodeId>) -> Result<(), MembershipStatus> {
+    pub(crate) fn init(&self, without: &BTreeSet<NodeId>) -> Result<(), MembershipStatus> {
         let (closed, own) = (self.closed.lock(), self.identity());
         if *closed || self.is_refused() || own.stage.roster().is_some() {
             return Ok(());
         }
-        without.extend(self.without.lock().iter());
         let next = View {
             own: &own,
             address: &self.address,
             joins: self.joins.load(Ordering::Relaxed),
             listed: &self.listed,
-            without: &without,
+            without,
             awaits_init: None,
             met: &self.met.lock(),
         }

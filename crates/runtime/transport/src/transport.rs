@@ -309,7 +309,7 @@ impl Transport {
     /// # Errors
     ///
     /// The reason why this member cannot propose it now. The call then has no effect, now or later.
-    pub fn init(&self, without: BTreeSet<NodeId>) -> Result<(), MembershipStatus> {
+    pub fn init(&self, without: &BTreeSet<NodeId>) -> Result<(), MembershipStatus> {
         self.0.members.init(without)
     }
 
