@@ -1,6 +1,6 @@
 //! A cluster in one process.
 
-use quorate::node::{Member, serve_clients};
+use quorate::node::{Member, serve_clients_with};
 use quorate::replica::RoleName;
 use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, Tuning};
 use quorate_kv::proto::kv_client::KvClient;
@@ -95,7 +95,9 @@ impl Cluster {
                 let services = Routes::new(KvService::new(replica.clone()).into_server());
                 async move {
                     let stopped = async { drop(stopped.await) };
-                    serve_clients(services, client, stopped).await.unwrap();
+                    // A member without HTTP routes serves its clients in this way.
+                    let served = serve_clients_with(services, client, None, false, false, stopped);
+                    served.await.unwrap();
                 }
             });
             let address = members[&id].client.clone();
