@@ -8,6 +8,7 @@ use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, until};
 use serde_json::Value;
 use std::fs::{self, File};
+use std::io::Read;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -93,6 +94,28 @@ async fn a_range_of_several_pages_is_printed_whole() {
         printed(&["kv", "range", "--json", "--after", "d"]),
         keys[4..]
     );
+    cluster.finish().await;
+}
+
+/// The range is larger than the buffers of a connection, and the reader of the output pauses after one byte.
+#[simulated(or_real_time)]
+async fn a_slow_reader_of_a_range_does_not_depend_on_the_members() {
+    let mut cluster = Cluster::start(Setup::default());
+    let client = cluster.retrying_client();
+    for number in 0..16 {
+        let (key, value) = (format!("k{number}"), vec![b'x'; 1 << 20]);
+        client.put(key, value).await.unwrap();
+    }
+    let mut command = quorate(&cluster.endpoints(), &["kv", "range"]);
+    let mut range = command.stdout(Stdio::piped()).spawn().unwrap();
+    let pipe = range.stdout.as_mut().unwrap();
+    pipe.read_exact(&mut [0]).unwrap();
+    for id in cluster.ids() {
+        cluster.kill(id);
+    }
+    let output = range.wait_with_output().unwrap();
+    let keys = String::from_utf8_lossy(&output.stdout).lines().count();
+    assert_eq!((output.status.code(), keys), (Some(0), 16));
     cluster.finish().await;
 }
 

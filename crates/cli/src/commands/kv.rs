@@ -456,8 +456,13 @@ async fn print_range(
     limit: u32,
 ) -> Result<Option<u64>, Failure> {
     let mut scan = client.scan(start, end, limit).await?;
+    // Read all pages first: printing waits for the reader of the output, and a member ends a scan that stalls.
+    let mut pages = Vec::new();
+    while let Some(page) = scan.next().await? {
+        pages.push(page);
+    }
     let (mut revision, mut last) = (None, None);
-    while let Some(mut page) = scan.next().await? {
+    for mut page in pages {
         printer.items(&page.items)?;
         (revision, last) = (page.revision, page.items.pop().filter(|_| page.more));
     }
