@@ -243,9 +243,16 @@ class Store(Servers):
 class Members(Store):
     target = "quorate"
 
-    def __init__(self, program: object, consensus: str = "raft", env: Mapping[str, str] | None = None, has_metrics: bool = False) -> None:
+    def __init__(
+        self,
+        program: object,
+        consensus: str = "raft",
+        env: Mapping[str, str] | None = None,
+        has_metrics: bool = False,
+        has_transactions: bool = False,
+    ) -> None:
         super().__init__(program)
-        self.consensus, self.env = consensus, env
+        self.consensus, self.env, self.has_transactions = consensus, env, has_transactions
         self.metrics = [free_address() for _ in self.clients] if has_metrics else []
 
     def start(self) -> None:
@@ -258,6 +265,9 @@ class Members(Store):
             own = f'cluster = "bench"\nid = {number}\ndata = "{self.folder}/{number}"\nconsensus = "{self.consensus}"\n'
             if self.metrics:
                 own += f'metrics = "{self.metrics[number - 1]}"\n'
+            # Release 0.9 refuses this key, so the comparisons with it must not have it.
+            if self.has_transactions:
+                own += "unreplicated_transactions = true\n"
             config.write_text(own + members)
             self.spawn(self.program, "node", "--config", config, env=self.env)
         # Release 0.9 lacks the command, and its members found their cluster by themselves.

@@ -90,7 +90,7 @@ def await_all_members(run: Run, members: Members) -> None:
 
 
 def transact(run: Run) -> Sample:
-    with Members(run.quorate) as members:
+    with Members(run.quorate, has_transactions=True) as members:
         await_all_members(run, members)
         options = ["--endpoints", members.endpoints, "--clients", 64, *run.timing(SERVICE_SECONDS)]
         row = servers.run(run.quorate, "bench", "txn", *options).splitlines()[-1]
