@@ -148,8 +148,13 @@ async fn run(args: Args) -> Result<(), StoreError> {
     if let Some(backup) = args.salvage {
         let mut salvage = config.salvage(GROUP);
         salvage.reject = reject;
-        println!("{:?}", salvage.run(Database::open, backup)?);
-        return Ok(());
+        let salvaged = salvage.run(Database::open, backup)?;
+        println!("{salvaged:?}");
+        if salvaged.losses.is_empty() {
+            return Ok(());
+        }
+        let losses = salvaged.losses.join("; ");
+        return Err(format!("the backup is written, but may be incomplete: {losses}").into());
     }
     let mut options = StoreOptions::default();
     options.log_bytes = u64::from(args.log_mib) << 20;

@@ -53,6 +53,20 @@ async fn wait_for_metric(members: &Members, id: usize, line: &str) {
     eventually(line, has_line).await;
 }
 
+/// Flips a bit in the first record with `text` in the log of the stopped member `id`.
+fn damage_log(members: &Members, id: usize, text: &[u8]) {
+    for file in fs::read_dir(members.data(id).join("segments")).unwrap() {
+        let path = file.unwrap().path();
+        let mut bytes = fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(text.len()).position(|it| it == text) {
+            bytes[at] ^= 1;
+            fs::write(&path, bytes).unwrap();
+            return;
+        }
+    }
+    panic!("the log lacks the text");
+}
+
 fn key_value_client(members: &Members) -> Client {
     let options = ClientOptions {
         timeout: DEADLINE,
@@ -144,6 +158,13 @@ async fn a_backup_and_a_survivor_each_begin_a_new_cluster() {
         old.processes.remove(&1).unwrap().ended().await.code,
         Some(0)
     );
+    damage_log(&old, 1, b"CREATE TABLE IF NOT EXISTS guests");
+    old.start(1, &["--salvage=incomplete"]);
+    assert_eq!(
+        old.processes.remove(&1).unwrap().ended().await.code,
+        Some(1)
+    );
+    assert!(old.dir.path().join("incomplete").exists());
 
     let new = started(&["--backup", file.to_str().unwrap()]).await;
     assert_eq!(guests(&new, 2).await, "Ada");
