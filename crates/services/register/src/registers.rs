@@ -78,9 +78,11 @@ pub enum RegisterError {
     /// The member has stopped. The request had no effect and will have none.
     #[error("the member has stopped")]
     Stopped,
-    /// This member's copy differs from the majority, or a data directory that a proposal needs is gone. The request had no
-    /// effect and will have none.
-    #[error("this member's copy differs from the majority, or a data directory is gone")]
+    /// This member's copy differs from the majority, a data directory that a proposal needs is gone, or the member has the
+    /// finding `second_cluster`. The request had no effect and will have none.
+    #[error(
+        "this member's copy differs from the majority, a data directory is gone, or this is a second cluster"
+    )]
     Impaired,
 }
 
@@ -241,6 +243,7 @@ impl Registers {
         value: impl AsRef<[u8]>,
     ) -> Result<Held, RegisterError> {
         let (key, value) = (Key::new(key.as_ref())?, Value::new(value.as_ref())?);
+        self.check_cluster().await?;
         if self.check_agrees().is_err() || self.0.node.lacks_directory() {
             return Err(RegisterError::Impaired);
         }
@@ -272,10 +275,24 @@ impl Registers {
     /// See [`RegisterError`].
     pub async fn read(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, RegisterError> {
         let key = Key::new(key.as_ref())?;
+        self.check_cluster().await?;
         self.check_agrees().map_err(|_| RegisterError::Impaired)?;
         let span = crate::spans::paxos(self.id());
         let value = self.learn(key, &span).await;
         end_as(span, value, error_type)
+    }
+
+    /// A member that lists only itself is a majority, even if its volume is missing. So it waits for the founding of its cluster,
+    /// and fails if that is a second cluster.
+    async fn check_cluster(&self) -> Result<(), RegisterError> {
+        let node = &self.0.node;
+        if node.transport().holds_timers() {
+            node.founded().await.map_err(|_| RegisterError::Impaired)?;
+        }
+        match node.transport().rival() {
+            Some(_) => Err(RegisterError::Impaired),
+            None => Ok(()),
+        }
     }
 
     /// Polls the members for the value of `key`, and runs a ballot only if their answers are inconclusive.

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
-use quorate::node::{Member, serve_clients};
+use quorate::node::{Member, Network, serve_clients};
 use quorate::task;
 use quorate::{GroupId, Node, NodeId, NodeOptions};
 use quorate_register::proto::registers_client::RegistersClient;
@@ -13,7 +13,7 @@ use quorate_register::{
 };
 use quorate_test_dir::DataDir;
 use quorate_test_macros::simulated;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
@@ -113,6 +113,32 @@ async fn all_who_propose_at_the_same_time_are_told_the_same() {
         assert_eq!(member.registers.status().known, 20);
         member.node.shutdown().await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_lone_member_answers_neither_before_its_founding_nor_as_a_second_cluster() {
+    let data = DataDir::new().unwrap();
+    let [peer, client] = [(); 2].map(|()| quorate_process::ports::reserve().unwrap().to_string());
+    let members = BTreeMap::from([(NodeId(1), Member { peer, client })]);
+    let options = NodeOptions::new("test", NodeId(1), members, data.path());
+    let mut network = Network::new();
+    network.awaits_init = true;
+    let node = Node::open_in(options, network).await.unwrap();
+    let registers = Registers::start(&node, GroupId(7)).unwrap();
+    node.connect();
+    let early = tokio::time::timeout(Duration::from_millis(500), registers.read("key")).await;
+    assert!(early.is_err(), "{early:?}");
+
+    node.transport().init(&BTreeSet::new()).unwrap();
+    let held = registers.propose("key", "value").await.unwrap();
+    assert_eq!(held, Held::Proposed);
+
+    node.transport().note_earlier_cluster(NodeId(2));
+    let read = registers.read("other").await;
+    assert!(matches!(read, Err(RegisterError::Impaired)), "{read:?}");
+    let held = registers.propose("other", "value").await;
+    assert!(matches!(held, Err(RegisterError::Impaired)), "{held:?}");
+    node.shutdown().await.unwrap();
 }
 
 #[tokio::test]
