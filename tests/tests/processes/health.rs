@@ -298,6 +298,40 @@ async fn a_clean_stop_answers_the_writes_that_wait_for_the_disk() {
 }
 
 #[simulated]
+async fn members_without_their_directories_refuse_all_writes_and_give_a_backup() {
+    let it = Watched::start("raft").await;
+    let client = it.cluster.retrying_client();
+    define(&client, "cart/", Kind::Ap, Settings::default()).await;
+    let writes = [
+        "kv put a 1",
+        "kv put cart/a 1 --level eventual",
+        "paxos propose day anna",
+        "broadcast send hello",
+        "txn deposit 1/alice 100",
+    ];
+    for line in writes {
+        it.succeeds(line);
+    }
+    sleep(NOTICE_TIME).await;
+    for id in it.cluster.ids() {
+        std::fs::remove_dir_all(it.cluster.data(id)).unwrap();
+    }
+    sleep(NOTICE_TIME).await;
+
+    // A full disk would let these pass.
+    let deletes = ["kv delete a", "kv delete cart/a --level eventual"];
+    for line in writes.into_iter().chain(deletes) {
+        let (code, said) = it.run(&format!("{line} --timeout 2"));
+        assert_ne!(code, 0, "{line}: {said}");
+    }
+    let (code, said) = it.run("cluster status");
+    assert!(code == 3 && said.contains("is gone"), "{said}");
+    it.succeeds("kv get a");
+    it.succeeds("kv get cart/a --level eventual");
+    it.succeeds("backup save rescued --without transactions");
+}
+
+#[simulated]
 async fn the_scrub_names_a_damaged_store_for_transactions() {
     let it = Watched::start("raft").await;
     let [id, _] = it.followers;
