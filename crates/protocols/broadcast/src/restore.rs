@@ -4,7 +4,8 @@
 //! member needs the skipped messages, because a message is discarded only after every member has received it.
 //!
 //! The member also gets back those of its own messages that had reached a peer, and continues its sequence numbers
-//! after them. Its messages that had reached no peer are lost, so their numbers can safely be used again.
+//! after them. Its messages that had reached no peer are lost, and their numbers are used again. No peer
+//! has them, but a local reader may have counted them.
 //!
 //! A new member starts in the same way. At a membership change, `quorate-views` also calls this function for the members
 //! that stay. They keep their positions, unless they have received no message yet.
