@@ -1,6 +1,6 @@
 //! Multi-Paxos as an implementation of [`Consensus`].
 
-use crate::{Consensus, Message, MultiPaxos, Record, Role, Timer};
+use crate::{Ballot, Consensus, Message, MultiPaxos, Record, Role, Timer};
 use quorate_machine::NodeId;
 use quorate_replicated::{
     Contents, Index, Payload, Replicated, RoleName, Snapshot, StateMachine, Term, versions,
@@ -66,6 +66,11 @@ impl<S: StateMachine> Consensus<S> for MultiPaxos<S> {
     fn election_timer(&self) -> Option<Timer> {
         let is_idle = matches!(self.role, Role::Follower | Role::PreCandidate(_));
         (is_idle && self.leader.is_none()).then_some(Timer::Election)
+    }
+
+    fn raise_term(durable: &Self::Durable, term: Term) -> Option<Self::Record> {
+        let (ballot, chosen) = (Ballot(term.0), durable.chosen);
+        (durable.promised < ballot).then_some(Record::Promised { ballot, chosen })
     }
 
     fn contents(message: &Self::Message) -> Contents {

@@ -63,6 +63,10 @@ impl<S: StateMachine> Consensus<S> for Raft<S> {
         (self.leader.is_none() && self.promise.is_none()).then_some(Timer::Election)
     }
 
+    fn raise_term(durable: &Self::Durable, term: Term) -> Option<Self::Record> {
+        (durable.term < term).then_some(Record::Vote { term, vote: None })
+    }
+
     fn contents(message: &Self::Message) -> Contents {
         match message {
             Message::Append { entries, .. } if !entries.is_empty() => Contents::Entries,

@@ -87,6 +87,13 @@ pub trait Consensus<S: StateMachine>:
         None
     }
 
+    /// The record that makes a member with the state `durable`, whose term is below `term`, start in `term` without a vote.
+    /// `None` if its term is not below. The runtime stores it after a return to older data, whose later terms were used already.
+    /// With the default, the jobs and timers of a leader do not run after such a recovery.
+    fn raise_term(_durable: &Self::Durable, _term: Term) -> Option<Self::Record> {
+        None
+    }
+
     /// What `message` would add to the state of its receiver. A state machine on disk drops such messages while its
     /// store is behind, and does not start on a protocol without [`Consensus::HAS_CONTENTS`].
     ///

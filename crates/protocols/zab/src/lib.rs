@@ -414,6 +414,15 @@ impl<S: StateMachine> Consensus<S> for Zab<S> {
         is_idle.then_some(Timer::Election)
     }
 
+    fn raise_term(durable: &Self::Durable, term: Epoch) -> Option<Self::Record> {
+        let epochs = Epochs {
+            accepted: term,
+            promised: None,
+            ..durable.epochs
+        };
+        (durable.epochs.accepted < term).then_some(Record::Epochs(epochs))
+    }
+
     fn contents(message: &Self::Message) -> Contents {
         match message {
             Message::Diff { entries, .. } | Message::Propose { entries, .. }

@@ -69,6 +69,7 @@ pub use space::{DiskFull, NoRoom};
 pub(crate) use space::{Select, ShortageReport};
 pub use stopped::StoppedMember;
 
+use crate::replica::Term;
 use crate::{GroupId, NodeId};
 use failure::Failure;
 use lifecycle::Lifecycle;
@@ -150,6 +151,8 @@ const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Node(Arc<Inner>);
 
 struct Inner {
+    /// See [`Node::first_term`].
+    first_term: Term,
     options: NodeOptions,
     /// TLS for the connections of peers.
     tls: Option<Tls>,
@@ -342,6 +345,7 @@ impl Node {
         };
         let transport = Transport::of_member(peers, membership, tls.clone());
         let node = Node(Arc::new(Inner {
+            first_term: Term(identity::recovered_s(&options.data)),
             recovery,
             opened: std::time::Instant::now(),
             refused_records: Arc::default(),
@@ -409,11 +413,12 @@ impl Node {
         recovered: impl FnOnce(&M::Durable) -> O,
     ) -> Result<Handle<M>, GroupError> {
         let check = record_check::<M::Record>();
-        self.spawn_filtered(group, config, recovered, None, check, |_| Ok(()))
+        self.spawn_filtered(group, config, recovered, None, check, |_| Ok(()), None)
     }
 
     /// Like [`Node::spawn_recovered`], with a filter that already sees the first message. The start fails unless `admit`
-    /// accepts all records: the member's own, and those that a restore or a repair would add.
+    /// accepts all records: the member's own, and those that a restore or a repair would add. A replica passes `raise_term`.
+    #[expect(clippy::too_many_arguments, reason = "the hooks of a replica")]
     pub(crate) fn spawn_filtered<M: DrivenMachine, O: FnMut(M::Output) + Send + 'static>(
         &self,
         group: GroupId,
@@ -422,6 +427,7 @@ impl Node {
         filter: Option<Filter<M>>,
         check: RecordCheck,
         admit: quorate_driver::AdmitRecord<M>,
+        raise_term: Option<recovery::terms::RaiseTerm<M>>,
     ) -> Result<Handle<M>, GroupError> {
         let options = &self.0.options;
         let is_intact = self.handle_failures();
@@ -443,6 +449,7 @@ impl Node {
         }
         groups.check_unreserved(group)?;
         self.learn::<M>(group, &config, admit)?;
+        raise_term.map_or(Ok(()), |raise| self.raise_term::<M>(group, raise, admit))?;
         let driver = DriverConfig {
             tick: options.tick,
             event_log: options.event_log.clone(),

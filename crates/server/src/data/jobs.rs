@@ -24,7 +24,7 @@ pub(super) struct Jobs {
 
 /// The base of the jobs' tokens for a store that reflects the entry `at`; `None` during a restore.
 ///
-/// Only a restore raises the revisions above the indexes, so the tokens of other clusters remain their terms. It raises them
+/// Only a restore raises the revisions above the indexes, so the base of other clusters is 0. It raises them
 /// above all earlier tokens, and their offset then stays the same, whereas that of the locks' tokens grows in each term.
 fn base(map: &Map, at: Index) -> Option<u64> {
     let base = match map.has_early_restore(at) {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! format   8 bytes   "qmember1", or "qmember2" if the directory has the file `consensus`
-//! identity           protobuf, as members introduce themselves, and the field of [`Beside`]
+//! identity           protobuf, as members introduce themselves, and the fields of [`Beside`]
 //! checksum 4 bytes   CRC-32 of all before it, little-endian
 //! ```
 
@@ -17,7 +17,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::sync::Weak;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 
 const FILE: &str = "identity";
@@ -52,6 +52,9 @@ struct Beside {
     /// The id of the record log; 0 before there was one.
     #[prost(fixed64, tag = "15")]
     log: u64,
+    /// The seconds since 1970 at the latest recovery of this directory from a copy, or 0.
+    #[prost(uint64, tag = "16")]
+    recovered_s: u64,
 }
 
 /// The identity of the data directory of `options`. A directory without one gets it.
@@ -108,6 +111,15 @@ pub(super) fn recorded_in(dir: &Path) -> Option<Identity> {
     Some(identity)
 }
 
+/// The seconds since 1970 at which the operator last accepted `dir` for a real recovery, or 0.
+pub(super) fn recovered_s(dir: &Path) -> u64 {
+    let parsed = read(dir)
+        .ok()
+        .flatten()
+        .and_then(|bytes| parse(dir, &bytes).ok());
+    parsed.map_or(0, |(_, beside)| beside.recovered_s)
+}
+
 /// The identity of a member that starts now; records the start in the directory. The record log is open.
 ///
 /// `address` is where the member is reached.
@@ -120,8 +132,17 @@ pub(super) fn start(options: &NodeOptions, address: Address) -> Result<Identity,
         source,
     };
     if options.accepts_older_copy() {
+        // The jobs of a rehearsal must not outrank those of the originals.
+        let recovered_s = match is_rehearsal(dir, &identity, &address.peer) {
+            true => 0,
+            false => SystemTime::UNIX_EPOCH
+                .elapsed()
+                .unwrap_or_default()
+                .as_secs(),
+        };
         let accepted = accept(dir, identity, &address.peer)?.started(address);
-        write(dir, &accepted).map_err(failed)?;
+        let written = temporary(dir).and_then(|it| write_to(it, dir, &accepted, recovered_s));
+        written.map_err(failed)?;
         disk::remove(&dir.join(ACCEPT_FILE)).map_err(failed)?;
         return Ok(accepted);
     }
@@ -166,18 +187,22 @@ impl Acceptance {
     }
 }
 
+fn is_rehearsal(dir: &Path, identity: &Identity, peer: &str) -> bool {
+    let entry = (identity.stage.roster()).and_then(|it| it.seats.get(&identity.member));
+    let recorded = entry.and_then(|it| it.address.as_ref());
+    match Acceptance::read(dir) {
+        Some(Acceptance::Unclear) => recorded.is_some_and(|it| it.peer != peer),
+        acceptance => acceptance == Some(Acceptance::Rehearsal),
+    }
+}
+
 /// The identity of the copy in `dir` once it is accepted at the address `peer`.
 fn accept(dir: &Path, identity: Identity, peer: &str) -> Result<Identity, OpenError> {
     let refused = |problem: &str| OpenError::Identity {
         dir: dir.to_owned(),
         problem: problem.to_owned(),
     };
-    let entry = (identity.stage.roster()).and_then(|it| it.seats.get(&identity.member));
-    let recorded = entry.and_then(|it| it.address.as_ref());
-    let is_rehearsal = match Acceptance::read(dir) {
-        Some(Acceptance::Unclear) => recorded.is_some_and(|it| it.peer != peer),
-        acceptance => acceptance == Some(Acceptance::Rehearsal),
-    };
+    let is_rehearsal = is_rehearsal(dir, &identity, peer);
     let effect = match is_rehearsal {
         // The mark is a start number, and only the members of a founded cluster have one.
         true if !matches!(identity.stage, Stage::Founded(_)) => {
@@ -379,16 +404,16 @@ fn create(options: &NodeOptions) -> io::Result<()> {
         incarnation: Incarnation::random(),
         stage,
     };
-    write_to(temporary, dir, &identity)
+    write_to(temporary, dir, &identity, 0)
 }
 
 /// Replaces the identity in `dir`, whole or not at all; it is durable when this returns.
 pub(super) fn write(dir: &Path, identity: &Identity) -> io::Result<()> {
-    write_to(
-        File::create(dir.join(FILE).with_extension("new"))?,
-        dir,
-        identity,
-    )
+    write_to(temporary(dir)?, dir, identity, recovered_s(dir))
+}
+
+fn temporary(dir: &Path) -> io::Result<File> {
+    File::create(dir.join(FILE).with_extension("new"))
 }
 
 /// Writes the recorded identity again, in the format that the directory needs now.
@@ -400,7 +425,12 @@ fn has_protocols(dir: &Path) -> bool {
     dir.join(protocols::FILE).exists()
 }
 
-fn write_to(mut temporary: File, dir: &Path, identity: &Identity) -> io::Result<()> {
+fn write_to(
+    mut temporary: File,
+    dir: &Path,
+    identity: &Identity,
+    recovered_s: u64,
+) -> io::Result<()> {
     let mut bytes = match has_protocols(dir) {
         true => FORMAT_WITH_PROTOCOLS.to_vec(),
         false => FORMAT.to_vec(),
@@ -411,7 +441,7 @@ fn write_to(mut temporary: File, dir: &Path, identity: &Identity) -> io::Result<
         true => log_id(dir)?.unwrap_or_default(),
         false => 0,
     };
-    bytes.extend(Beside { log }.encode_to_vec());
+    bytes.extend(Beside { log, recovered_s }.encode_to_vec());
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     super::copies::write_copy(dir, FILE, &bytes)?;
     // An interrupted attempt may have left bytes in the file.

@@ -19,6 +19,7 @@ mod lost;
 pub(super) mod recall;
 pub(super) mod repair;
 pub(super) mod restore;
+pub(super) mod terms;
 
 use super::NodeOptions;
 use crate::GroupId;

@@ -143,7 +143,7 @@ impl LeadershipEvents {
                 continue;
             };
             loop {
-                let token = (*base.borrow_and_update()).map(|it| Term(it.saturating_add(term.0)));
+                let token = (*base.borrow_and_update()).map(|base| jobs::token(base, term));
                 let work = async {
                     if let Some(token) = token
                         && caught_up().await.is_ok()
@@ -217,6 +217,7 @@ where
     /// - **The jobs of two members can overlap**, because a leader that is cut off or paused learns late that it was
     ///   replaced. The job's argument is the term, which is higher for every later leader. Use it as a fencing token: send
     ///   it with each write, and have the receiver refuse a lower term than it has seen.
+    /// - After a return to older copies of the data directories, the argument continues above the microseconds since 1970.
     /// - In `quorate-server`, the restore of a backup cancels the job, and starts it again afterwards. From then on its argument
     ///   is the term plus a number above all tokens of the saved cluster, so store all 64 bits. Without the server, see
     ///   [`Node::resume_jobs`](crate::Node::resume_jobs).
@@ -243,9 +244,11 @@ where
         let replica = self.clone();
         async move {
             let (events, base) = (replica.leadership_events(), replica.node().job_base());
-            events
-                .run_while_leader(base, || replica.barrier(), job)
-                .await;
+            let caught_up = || async {
+                replica.check_term()?;
+                replica.barrier().await
+            };
+            events.run_while_leader(base, caught_up, job).await;
         }
     }
 

@@ -183,8 +183,9 @@ where
         };
         let check = record_check::<M::Record>().filter(|_| !BUILT_IN.contains(&M::NAME));
         let admit = versions::admit_record::<S, M>;
+        let (filter, raise) = (Some(filter), Some(M::raise_term as _));
         let handle =
-            node.spawn_filtered::<M, _>(group, config, |_| take, Some(filter), check, admit);
+            node.spawn_filtered::<M, _>(group, config, |_| take, filter, check, admit, raise);
         let handle = handle.map_err(StartError::from)?;
         if BUILT_IN.contains(&M::NAME) {
             handle.observe_steps(shared.spans.observer::<S, M>(shared.members()));

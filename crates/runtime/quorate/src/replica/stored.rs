@@ -288,6 +288,7 @@ impl<S: Store> StoredReplica<S> {
         let replica = self.clone();
         async move {
             let caught_up = || async {
+                replica.log().check_term()?;
                 replica.log().barrier().await?;
                 replica.check_log().await.map_err(|_| SubmitError::Busy)?;
                 replica.drain().await.map_err(|_| SubmitError::Stopped)

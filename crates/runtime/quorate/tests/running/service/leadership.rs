@@ -7,8 +7,13 @@ use quorate::NodeId;
 use quorate::replica::{LeadershipEvent, Term};
 use quorate::task;
 use quorate::testing::Cluster;
+use quorate_test_dir::DataDir;
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
 
 on_each_protocol!(
     deposed_leader_reports_the_loss_and_its_successor,
@@ -114,6 +119,71 @@ async fn a_job_that_panics_starts_again_in_the_same_term() {
             }
         }
     }));
-    tokio::time::sleep(std::time::Duration::from_secs(15)).await;
+    sleep(Duration::from_secs(15)).await;
     assert_eq!(*terms.lock(), [cluster[leader].status().term; 3]);
+}
+
+fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap() {
+        let path = entry.unwrap().path();
+        let copy = to.join(path.file_name().unwrap());
+        match path.is_dir() {
+            true => copy_dir(&path, &copy),
+            false => fs::write(copy, fs::read(path).unwrap()).unwrap(),
+        }
+    }
+}
+
+on_each_protocol!(tokens_increase_after_each_return_to_the_same_copies);
+async fn tokens_increase_after_each_return_to_the_same_copies(protocol: Protocol) {
+    quorate_test_dir::reserve_descriptors();
+    let tokens = Arc::<Mutex<Vec<Term>>>::default();
+    let issued = tokens.clone();
+    let mut cluster = Cluster::start(3, move |node, _| {
+        let (shop, issued) = (protocol(node)?, issued.clone());
+        task::spawn_in_test(shop.while_leader(move |token| {
+            issued.lock().push(token);
+            async {}
+        }));
+        Ok(shop)
+    })
+    .await
+    .unwrap();
+    let (ids, copies) = (cluster.ids(), DataDir::new().unwrap());
+    let name = cluster.node(ids[0]).options().data.file_name();
+    let name = name.unwrap().to_owned();
+    let copy = |id: NodeId| copies.path().join(id.0.to_string());
+    let mut highest = Term(0);
+    for round in 0..3 {
+        for &id in &ids {
+            cluster.stop(id).await.unwrap();
+            let data = cluster.dir(id).with_file_name(&name);
+            if round == 0 {
+                copy_dir(&data, &copy(id));
+                continue;
+            }
+            fs::remove_dir_all(&data).unwrap();
+            copy_dir(&copy(id), &data);
+            fs::write(data.join("accept-older-copy"), "").unwrap();
+        }
+        sleep(Duration::from_secs(30)).await;
+        tokens.lock().clear();
+        cluster.restart(ids[0]).await.unwrap();
+        cluster.restart(ids[1]).await.unwrap();
+        let has_job = async || !tokens.lock().is_empty();
+        cluster.wait_until("a job runs", has_job).await.unwrap();
+
+        // The last member is accepted with a higher term than the leader's.
+        sleep(Duration::from_secs(5)).await;
+        cluster.restart(ids[2]).await.unwrap();
+        let writes = async || cluster[ids[2]].apply(receive(1)).await.is_ok();
+        cluster.wait_until("it writes", writes).await.unwrap();
+        let tokens = tokens.lock();
+        assert!(
+            tokens.is_sorted() && tokens[0] > highest,
+            "{tokens:?} follow {highest:?}"
+        );
+        highest = tokens[tokens.len() - 1];
+    }
 }
