@@ -8,7 +8,8 @@
 //!
 //! After a restart, committed transactions are recovered from the disk. The participants may still commit one without a
 //! commit record if this member is removed. So an unknown id from before the restart counts as open, until the machine has
-//! confirmed the aborts of that time.
+//! confirmed the aborts of that time. After that it is answered as aborted and never run: aborts have no record, so a caller may
+//! have received that outcome already.
 
 use crate::TransactionId;
 use crate::id::Mark;
@@ -95,6 +96,8 @@ struct Table {
     last: Mark,
     /// An unknown id that was created before this mark may belong to a transaction that can still commit.
     doubtful_below: Mark,
+    /// The ids before this mark were created before the member's start.
+    started: Mark,
     stopped: bool,
 }
 
@@ -123,6 +126,7 @@ impl Callers {
             epoch: durable.epoch.saturating_add(1),
             number: 0,
         };
+        table.started = table.last;
         for (txn, request) in &durable.ended {
             table.remember(*request, *txn);
         }
@@ -202,6 +206,10 @@ impl Callers {
                 return Ok(Admission::Waiting(receiver));
             }
             None if id.since < table.horizon => return Err(RunError::Forgotten),
+            None if id.since < table.started => {
+                let reason = "the coordinator has restarted since it issued this id".to_owned();
+                return Ok(Admission::Ended(Outcome::Aborted { reason }));
+            }
             None if table.open >= OPEN_MAX => return Err(RunError::Busy),
             None => {}
         }

@@ -131,8 +131,11 @@ fn a_restart_knows_what_was_committed_and_what_may_have_been_forgotten() {
     // Nobody knows of these two which is which.
     assert!(matches!(callers.admit(forgotten), Err(RunError::Forgotten)));
     assert!(matches!(callers.admit(lost), Err(RunError::Forgotten)));
-    // Later than all that is forgotten: it never committed.
-    assert!(matches!(callers.admit(recent), Ok(Admission::New(_))));
+    // Later than all that is forgotten: it never committed, but may have been reported as aborted.
+    assert!(matches!(
+        callers.admit(recent),
+        Ok(Admission::Ended(Outcome::Aborted { .. }))
+    ));
     // What this life begins is later than its marks.
     assert!(
         callers.mark() < Mark::from(txn(2, 1)) && callers.mark() > Mark::from(txn(1, u64::MAX))
