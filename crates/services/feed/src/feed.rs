@@ -12,7 +12,7 @@ use crate::proto::Skipped;
 use crate::reread;
 use bytes::Bytes;
 use quorate::checksums::Checksums;
-use quorate::node::GroupError;
+use quorate::node::{FoundingError, GroupError};
 use quorate::protocol::driver::{Handle, TrySubmitError};
 use quorate::protocol::{Rejected, View, views};
 use quorate::spans::{Fallible, caller, child_span, end_as, wait_span};
@@ -132,9 +132,10 @@ pub enum PublishError {
     /// The group has stopped. Nothing happened.
     #[error("the group has stopped")]
     Stopped,
-    /// This member's copy differs from the majority, or a data directory that the messages need is gone. Nothing happened.
+    /// This member's copy differs from the majority, a data directory that the messages need is gone, or the member has the
+    /// finding `second_cluster`. Nothing happened.
     #[error(
-        "this member does not publish: its copy differs from the majority, or a data directory is gone"
+        "this member does not publish: its copy differs from the majority, a data directory is gone, or this is a second cluster"
     )]
     Impaired,
 }
@@ -346,7 +347,7 @@ impl Feed {
     }
 
     /// Publishes messages in order, all or none. On return they are durable here and will reach every member. They
-    /// causally follow every message that this member has delivered to readers.
+    /// causally follow every message that this member has delivered to readers. Waits until the cluster is [founded](Node::founded).
     ///
     /// # Errors
     ///
@@ -392,6 +393,7 @@ impl Feed {
         bodies: &[Bytes],
     ) -> Result<Published, PublishError> {
         let mut posts = Post::of_request(request.origin, author, bodies)?;
+        self.check_cluster().await?;
         if self.checksums().is_some_and(Checksums::is_in_minority) || self.0.node.lacks_directory()
         {
             return Err(PublishError::Impaired);
@@ -414,6 +416,23 @@ impl Feed {
                 // The members have changed meanwhile, and the machine has not taken it.
                 None => posts = Post::of_request(request.origin, author, bodies)?,
             }
+        }
+    }
+
+    /// Waits for the founding of the cluster, and fails in a second cluster. The feed needs no majority, so nothing else keeps a
+    /// member without its volume from acknowledging messages that its cluster will never get.
+    async fn check_cluster(&self) -> Result<(), PublishError> {
+        let node = &self.0.node;
+        if node.transport().rival().is_some() {
+            return Err(PublishError::Impaired);
+        }
+        tokio::select! {
+            biased;
+            founded = node.founded() => founded.map_err(|refusal| match refusal {
+                FoundingError::Removed { .. } => PublishError::Away,
+                _ => PublishError::Impaired,
+            }),
+            () = self.stopped() => Err(PublishError::Stopped),
         }
     }
 
@@ -493,7 +512,7 @@ impl Feed {
     /// A reader has no buffer of its own: it reads the retained messages at its own pace. If messages are discarded
     /// before it reads them, it gets their number as an error and continues after them. [`Feed::start_with_reader`] prevents that.
     pub fn follow(&self, from: From) -> News {
-        News::new(self.0.shared.clone(), from)
+        News::new(self.0.shared.clone(), self.0.node.membership_status(), from)
     }
 
     /// The marks of this member's messages that a reader skips if it begins after `seen`, and that may yet be lost.

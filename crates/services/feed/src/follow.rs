@@ -4,6 +4,7 @@ use crate::outputs::{Shared, report_consumed};
 use crate::post::Post;
 use bytes::Bytes;
 use quorate::NodeId;
+use quorate::node::MembershipStatus;
 use quorate::protocol::View;
 use quorate_broadcast::{Clock, Delivery, Ledger};
 use std::sync::Arc;
@@ -77,6 +78,7 @@ impl ReaderAhead {
 pub struct News {
     shared: Arc<Shared>,
     told: watch::Receiver<u64>,
+    membership: watch::Receiver<MembershipStatus>,
     /// How many messages of each member it has seen, or begun after.
     seen: Clock,
     /// How far it is in the order of this member.
@@ -84,7 +86,11 @@ pub struct News {
 }
 
 impl News {
-    pub(crate) fn new(shared: Arc<Shared>, from: From) -> Self {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        membership: watch::Receiver<MembershipStatus>,
+        from: From,
+    ) -> Self {
         let told = shared.position.clone();
         let (seen, position) = {
             let state = shared.state.lock();
@@ -97,6 +103,7 @@ impl News {
         News {
             shared,
             told,
+            membership,
             seen,
             position,
         }
@@ -107,13 +114,20 @@ impl News {
         &self.seen
     }
 
-    /// The next messages, as soon as there are any; `None` once the group has stopped.
+    /// The next messages, as soon as there are any; `None` once the group has stopped. Waits while the member has the finding
+    /// `second_cluster`.
     ///
     /// # Errors
     ///
     /// If messages were discarded before they were read; reading continues after them.
     pub async fn next(&mut self) -> Option<Result<Vec<MessageBatch>, Missed>> {
         loop {
+            let is_decided = |status: &_| !matches!(status, MembershipStatus::Waiting(_));
+            tokio::select! {
+                biased;
+                decided = self.membership.wait_for(is_decided) => drop(decided.ok()?),
+                _stopped = self.told.wait_for(|_| false) => return None,
+            }
             self.told.mark_unchanged();
             let deliveries = match self.deliveries() {
                 Ok(deliveries) => deliveries,

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod deadline;
+mod founding;
 mod reader;
 mod reused_numbers;
 mod saved_clock;
