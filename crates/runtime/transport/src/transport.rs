@@ -445,6 +445,28 @@ impl Transport {
         self.0.members.rival()
     }
 
+    /// Whether this member may answer from its own state: it belongs to a founded cluster, and has no [rival](Transport::rival).
+    #[doc(hidden)]
+    pub fn may_serve(&self) -> bool {
+        self.rival().is_none() && *self.membership_status().borrow() == MembershipStatus::Founded
+    }
+
+    /// Like [`Transport::may_serve`], but first waits while the member has yet to found or join its cluster.
+    #[doc(hidden)]
+    pub async fn wait_to_serve(&self) -> bool {
+        let mut status = self.membership_status();
+        while self.rival().is_none() {
+            match *status.borrow_and_update() {
+                MembershipStatus::Founded => return true,
+                MembershipStatus::Refused(_) => return false,
+                MembershipStatus::Waiting(_) | MembershipStatus::Joining(_) => {}
+            }
+            // An error is impossible while `self` has the sender.
+            let _ = status.changed().await;
+        }
+        false
+    }
+
     /// Reports that `member` was the [rival](Transport::rival) when this member stopped. Blocks on the disk.
     #[doc(hidden)]
     pub fn note_rival(&self, member: NodeId) {

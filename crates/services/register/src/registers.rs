@@ -285,14 +285,8 @@ impl Registers {
     /// A member that lists only itself is a majority, even if its volume is missing. So it waits for the founding of its cluster,
     /// and fails if that is a second cluster.
     async fn check_cluster(&self) -> Result<(), RegisterError> {
-        let node = &self.0.node;
-        if node.transport().holds_timers() {
-            node.founded().await.map_err(|_| RegisterError::Impaired)?;
-        }
-        match node.transport().rival() {
-            Some(_) => Err(RegisterError::Impaired),
-            None => Ok(()),
-        }
+        let may_serve = self.0.node.transport().wait_to_serve().await;
+        may_serve.then_some(()).ok_or(RegisterError::Impaired)
     }
 
     /// Polls the members for the value of `key`, and runs a ballot only if their answers are inconclusive.

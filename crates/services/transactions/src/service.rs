@@ -207,6 +207,7 @@ fn refusal(error: RunError) -> Status {
 fn fault(error: &StoreError) -> Status {
     match error {
         StoreError::InDoubt { .. } => Status::aborted(error.to_string()),
+        StoreError::NotFounded => quorate_client::elsewhere(error.to_string(), ""),
         _ => Status::internal(error.to_string()),
     }
 }

@@ -38,6 +38,7 @@ use prost::Message;
 use quorate::node::DiskFull;
 use quorate::protocol::storage::lsm::{self, keyspace_options};
 use quorate::protocol::storage::{AppendError, HintFile, ReadError, RecordLog, Shortage};
+use quorate::protocol::transport::Transport;
 use quorate::{GroupId, Malformed, Node, NodeId};
 use quorate_commit::{Decision, TxnId};
 pub(crate) use read::Snapshot;
@@ -98,6 +99,9 @@ pub enum StoreError {
         String::from_utf8_lossy(key)
     )]
     InDoubt { key: Bytes, id: TransactionId },
+    /// The store may be empty because the member's volume is missing, or belong to a second cluster.
+    #[error("this member is not part of a founded cluster, or has the finding second_cluster")]
+    NotFounded,
 }
 
 /// The embedded store, for reading. Cheap to clone; the clones are one store.
@@ -109,6 +113,7 @@ struct Shared {
     /// Told whenever locks are given up.
     unlocked: Notify,
     dir: PathBuf,
+    transport: Transport,
     /// Weak, so that fjall's threads end with the participant.
     db: Weak<Database>,
     /// See [`Store::damage`].
@@ -219,6 +224,7 @@ impl Store {
             state: Mutex::new(state),
             unlocked: Notify::new(),
             dir: dir.to_owned(),
+            transport: node.transport().clone(),
             damage: OnceLock::new(),
             scrubs: AtomicU64::new(0),
             refusal: OnceLock::new(),

@@ -266,7 +266,7 @@ impl Transactions {
     }
 
     /// Runs a transaction to its outcome. Another call with the same id refers to the same transaction, which never
-    /// takes effect twice.
+    /// takes effect twice. Waits until the cluster is founded; in a second cluster, the outcome is [unknown](RunError::Unknown).
     ///
     /// # Errors
     ///
@@ -315,8 +315,12 @@ impl Transactions {
             return Err(RunError::Forgotten);
         };
         self.await_earlier_aborts(id).await?;
-        if self.is_away() && self.transaction_status(id) == TransactionStatus::NotKnown {
+        if self.is_away() && self.0.callers.transaction_status(id) == TransactionStatus::NotKnown {
             return Err(RunError::Away);
+        }
+        // A transaction at this member alone needs no peer. The id may have run on a missing volume, or in the other cluster.
+        if !self.0.node.transport().wait_to_serve().await {
+            return Err(RunError::Unknown);
         }
         let spans = spans::follow(&self.0.traced, id.request(), mode, self.0.node.id());
         let end = |outcome| {
@@ -381,7 +385,12 @@ impl Transactions {
     pub fn transaction_status(&self, id: TransactionId) -> TransactionStatus {
         match id.coordinator == self.0.node.id() {
             true if self.0.handle.is_none() => TransactionStatus::Forgotten,
-            true => self.0.callers.transaction_status(id),
+            true => match self.0.callers.transaction_status(id) {
+                TransactionStatus::NotKnown if !self.0.node.transport().may_serve() => {
+                    TransactionStatus::Open
+                }
+                status => status,
+            },
             false => TransactionStatus::NotKnown,
         }
     }

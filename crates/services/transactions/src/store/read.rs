@@ -35,14 +35,15 @@ impl Store {
     /// # Errors
     ///
     /// [`StoreError::InDoubt`] if a prepared transaction writes the key, and its outcome does not arrive within `max_wait`.
-    /// Other errors mean that the files cannot be read.
+    /// [`StoreError::NotFounded`] if the cluster is not founded within `max_wait`. Other errors mean that the files cannot be read.
     pub async fn read(&self, key: &Bytes, max_wait: Duration) -> Result<Read, StoreError> {
+        self.check_cluster(max_wait).await?;
         let mut writers = Vec::from_iter(self.state().writer_of(key));
         self.await_outcomes(&mut writers, max_wait).await;
         let id = writers.first().and_then(|txn| self.state().caller_id(*txn));
         match id.map(|id| (id, key.clone())) {
             Some((id, key)) => Err(StoreError::InDoubt { key, id }),
-            None => self.get(key),
+            None => self.peek(key),
         }
     }
 
@@ -52,7 +53,7 @@ impl Store {
     /// # Errors
     ///
     /// If the files cannot be read.
-    pub fn get(&self, key: &Bytes) -> Result<Read, StoreError> {
+    pub fn peek(&self, key: &Bytes) -> Result<Read, StoreError> {
         let state = self.state();
         Ok(Read {
             value: state.get(key).inspect_err(|it| self.0.note_failure(it))?,
@@ -60,20 +61,32 @@ impl Store {
         })
     }
 
-    /// Inspects up to `limit` keys from `start` to before `end`, an empty `end` meaning to the last key, and returns whether
-    /// there are more. Like [`Store::get`] it does not wait for [prepared](Store::in_doubt) transactions, which
-    /// [`Client::list`](crate::Client::list) does.
+    /// Reads up to `limit` keys from `start` to before `end`, an empty `end` meaning to the last key, and returns whether there
+    /// are more. The keys are of one moment, and include every transaction that was reported as committed before this call.
     ///
     /// # Errors
     ///
-    /// If the files cannot be read.
-    pub fn list(
+    /// As [`Store::read`], for any key of the range.
+    pub async fn list(
         &self,
         start: &Bytes,
         end: &Bytes,
         limit: usize,
+        max_wait: Duration,
     ) -> Result<(Vec<(Bytes, Bytes)>, bool), StoreError> {
-        self.snapshot(start, end).page(limit)
+        self.check_cluster(max_wait).await?;
+        let mut snapshot = self.scan(start, end, max_wait).await;
+        snapshot
+            .doubt
+            .take()
+            .map_or_else(|| snapshot.page(limit), Err)
+    }
+
+    async fn check_cluster(&self, max_wait: Duration) -> Result<(), StoreError> {
+        match timeout(max_wait, self.0.transport.wait_to_serve()).await {
+            Ok(true) => Ok(()),
+            _ => Err(StoreError::NotFounded),
+        }
     }
 
     /// The keys from `start` to before `end`, as this member has applied them now.

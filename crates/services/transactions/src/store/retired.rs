@@ -58,7 +58,7 @@ impl RetiredStore {
             store.state().fold(record);
         }
         files.checkpoint_now()?;
-        let (first, _) = store.list(&Bytes::new(), &Bytes::new(), 1)?;
+        let (first, _) = store.snapshot(&Bytes::new(), &Bytes::new()).page(1)?;
         Ok((!first.is_empty()).then(|| RetiredStore {
             store,
             is_complete: !node.has_lost(group),

@@ -68,13 +68,16 @@ impl EmbeddedStore {
 
 fn value(store: &Store, key: &'static str) -> Option<Bytes> {
     store
-        .get(&Bytes::from_static(key.as_bytes()))
+        .peek(&Bytes::from_static(key.as_bytes()))
         .unwrap()
         .value
 }
 
 fn all(store: &Store) -> Vec<(Bytes, Bytes)> {
-    let (items, more) = store.list(&Bytes::new(), &Bytes::new(), 1000).unwrap();
+    let (items, more) = store
+        .snapshot(&Bytes::new(), &Bytes::new())
+        .page(1000)
+        .unwrap();
     assert!(!more);
     items
 }
@@ -163,8 +166,11 @@ async fn what_cannot_be_done_is_refused_with_the_reason() {
     ];
     embedded.try_prepare(3, operations).unwrap();
     embedded.carry_out(3, Decision::Commit);
-    assert_eq!(embedded.store.get(&"a".into()).unwrap().value, None);
-    assert_eq!(embedded.store.get(&"c".into()).unwrap().value.unwrap(), "0");
+    assert_eq!(embedded.store.peek(&"a".into()).unwrap().value, None);
+    assert_eq!(
+        embedded.store.peek(&"c".into()).unwrap().value.unwrap(),
+        "0"
+    );
     node.shutdown().await.unwrap();
 }
 
@@ -409,7 +415,10 @@ async fn lists_are_in_order_and_in_pages_over_files_and_memory() {
             .join(" ")
     };
     let list = |start: &'static str, end: &'static str, limit| {
-        let (items, more) = store.list(&start.into(), &end.into(), limit).unwrap();
+        let (items, more) = store
+            .snapshot(&start.into(), &end.into())
+            .page(limit)
+            .unwrap();
         (text(&items), more)
     };
     assert_eq!(

@@ -7,13 +7,14 @@ mod databases;
 mod methods;
 
 use bytes::Bytes;
+use quorate::node::Network;
 use quorate::task;
 use quorate::{GroupId, Node, NodeId, NodeOptions};
 use quorate_transactions::{
     Action, Done, Groups, Mode, Operation, Outcome, Participant, RunError, Share, Store,
-    TransactionStatus, Transactions, TxnId, Voter, Work,
+    StoreError, TransactionStatus, Transactions, TxnId, Voter, Work,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -204,7 +205,7 @@ impl Cluster {
     async fn holds(&self, id: u32, amount: i64) {
         let value = || match &self.members[&id].store {
             Some(store) => {
-                let value = store.get(&"account".into()).unwrap().value;
+                let value = store.peek(&"account".into()).unwrap().value;
                 value.map_or(0, |value| String::from_utf8_lossy(&value).parse().unwrap())
             }
             None => Ledger::balance(&self.ledger()),
@@ -330,6 +331,11 @@ async fn an_id_is_one_transaction_across_retries_and_restarts() {
         first.run(id, shares, Mode::Blocking).await,
         Ok(Outcome::Committed)
     );
+    let repeated = first.run(refused, adds(&[(1, 1)]), Mode::Blocking).await;
+    assert!(
+        matches!(repeated, Ok(Outcome::Aborted { .. })),
+        "{repeated:?}"
+    );
     cluster.holds(1, 15).await;
     cluster.holds(2, 15).await;
 }
@@ -342,9 +348,25 @@ async fn nothing_stays_locked_when_everybody_is_back() {
     cluster.add(Mode::Blocking, &[(1, 10), (2, 10)]).await;
     cluster.stop_member(3).await;
     let first = cluster.at(1);
-    let outcome = first
-        .run(first.new_id(), adds(&[(2, 1), (3, 1)]), Mode::Blocking)
-        .await;
+    let run = first.run(first.new_id(), adds(&[(2, 1), (3, 1)]), Mode::Blocking);
+    let (store, all) = (cluster.members[&2].store.as_ref().unwrap(), Bytes::new());
+    let check_lists = async {
+        loop {
+            let before = store.in_doubt(1);
+            let listed = store.list(&all, &all, 10, Duration::ZERO).await;
+            if before.1 > 0 && before == store.in_doubt(1) {
+                assert!(
+                    matches!(listed, Err(StoreError::InDoubt { .. })),
+                    "{listed:?}"
+                );
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = run => outcome,
+        never = check_lists => never,
+    };
     assert_eq!(
         outcome,
         Ok(aborted("not every participant has voted in time"))
@@ -382,4 +404,41 @@ async fn nothing_stays_locked_when_everybody_is_back() {
         cluster.holds(2, 10 + moved).await;
         cluster.holds(3, moved).await;
     }
+}
+
+#[tokio::test]
+async fn a_lone_member_answers_neither_before_its_founding_nor_as_a_second_cluster() {
+    let data = tempfile::tempdir().unwrap();
+    let peer = quorate_process::ports::reserve().unwrap().to_string();
+    let options = NodeOptions::new("bank", NodeId(1), [(NodeId(1), peer)], data.path());
+    let mut network = Network::new();
+    network.awaits_init = true;
+    let node = Node::open_in(options, network).await.unwrap();
+    let (store, participant) = Store::open(&node, STORE).unwrap();
+    let transactions = Transactions::start(&node, GROUPS, participant).unwrap();
+    node.connect();
+    let run = || transactions.run(transactions.new_id(), adds(&[(1, 1)]), Mode::Blocking);
+    let (key, all) = (Bytes::from("account"), Bytes::new());
+    let is_closed = async || {
+        let read = store.read(&key, Duration::ZERO).await;
+        assert!(matches!(read, Err(StoreError::NotFounded)), "{read:?}");
+        let listed = store.list(&all, &all, 1, Duration::ZERO).await;
+        assert!(matches!(listed, Err(StoreError::NotFounded)), "{listed:?}");
+        let status = transactions.transaction_status(transactions.new_id());
+        assert_eq!(status, TransactionStatus::Open);
+    };
+    let early = tokio::time::timeout(Duration::from_millis(200), run()).await;
+    assert!(early.is_err(), "{early:?}");
+    is_closed().await;
+
+    node.transport().init(&BTreeSet::new()).unwrap();
+    assert_eq!(run().await, Ok(Outcome::Committed));
+    let listed = store.list(&all, &all, 1, Duration::from_secs(60)).await;
+    assert_eq!(listed.unwrap(), (vec![(key.clone(), "1".into())], false));
+
+    node.transport().note_earlier_cluster(NodeId(2));
+    assert_eq!(run().await, Err(RunError::Unknown));
+    is_closed().await;
+    node.shutdown().await.unwrap();
+    transactions.participant_ended().await;
 }
