@@ -215,6 +215,8 @@ struct Seen {
     last: u64,
     /// Whether it is taken within the component.
     taken: bool,
+    /// Whether a step within the component restarts it.
+    restarted: bool,
 }
 
 impl<'a> Judge<'a> {
@@ -243,7 +245,7 @@ impl<'a> Judge<'a> {
             }
             match self.fairness[usize::from(label)] {
                 Fairness::None => {}
-                Fairness::Weak => unfair |= seen.enabled == members.len(),
+                Fairness::Weak => unfair |= seen.enabled == members.len() && !seen.restarted,
                 Fairness::Strong => without.push(label),
             }
         }
@@ -270,6 +272,10 @@ impl<'a> Judge<'a> {
                 seen.enabled += 1;
             }
             seen.taken |= edge.target != OUTSIDE && marks[edge.target as usize] == mark;
+        }
+        for edge in self.bad.graph.restarts(state) {
+            let seen = &mut self.seen[usize::from(edge.label)];
+            seen.restarted |= seen.enabled > 0 && marks[edge.target as usize] == mark;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A cycle through a component that is fair to all, as short as comes easily.
 //!
 //! The walk begins where the stem ends. It owes something to the fair classes: to a weakly fair one, to
-//! take it or to pass a state where it is not enabled; to a strongly fair one that is enabled on the way,
+//! take it, to restart it or to pass a state where it is not enabled; to a strongly fair one that is enabled on the way,
 //! to take it. It always goes to the nearest place where it can pay some of that, then home, and is done
 //! when it is home and owes nothing. If that is so at once, the cycle is to stay for ever.
 
@@ -54,7 +54,8 @@ impl Cycles<'_> {
                 self.path(component, walk.at, |state, edge| match edge {
                     None => self.pays_there(&walk, state),
                     Some(edge) => {
-                        walk.weak.contains(&edge.label) || walk.strong.contains(&edge.label)
+                        walk.weak.contains(&edge.label)
+                            || !edge.restarts && walk.strong.contains(&edge.label)
                     }
                 })?
             } else if walk.at == home {
@@ -87,9 +88,11 @@ impl Cycles<'_> {
     }
 
     fn take(&self, walk: &mut Walk, edge: Edge) {
-        walk.taken.insert(edge.label);
         walk.weak.retain(|label| *label != edge.label);
-        walk.strong.retain(|label| *label != edge.label);
+        if !edge.restarts {
+            walk.taken.insert(edge.label);
+            walk.strong.retain(|label| *label != edge.label);
+        }
         walk.steps.push(edge);
         self.visit(walk, edge.target);
     }
@@ -122,7 +125,7 @@ impl Cycles<'_> {
             let mut path = Vec::new();
             while at != from {
                 let (before, label) = reached[&at];
-                path.push(Edge { target: at, label });
+                path.push(Edge::new(at, label));
                 at = before;
             }
             path.reverse();
@@ -132,7 +135,8 @@ impl Cycles<'_> {
             if found(state, None) {
                 return Some(back(&reached, state));
             }
-            let edges = self.bad.graph.inner_edges(state);
+            let graph = self.bad.graph;
+            let edges = graph.inner_edges(state).chain(graph.restarts(state));
             let within = edges.filter(|edge| self.components.fair(edge.target) == Some(component));
             for edge in within {
                 if found(state, Some(edge)) {
@@ -140,7 +144,7 @@ impl Cycles<'_> {
                     path.push(edge);
                     return Some(path);
                 }
-                if edge.target != from && !reached.contains_key(&edge.target) {
+                if !edge.restarts && edge.target != from && !reached.contains_key(&edge.target) {
                     reached.insert(edge.target, (state, edge.label));
                     queue.push_back(edge.target);
                 }

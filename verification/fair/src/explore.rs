@@ -30,6 +30,10 @@ pub(crate) type Classify<'m, M, C> =
 pub(crate) type HeldBack<'m, M> =
     Box<dyn Fn(&<M as Model>::State) -> Vec<(<M as Model>::Action, <M as Model>::State)> + 'm>;
 
+/// The classes that an action restarts in a state.
+pub(crate) type Restarts<'m, M, C> =
+    Box<dyn Fn(&<M as Model>::State, &<M as Model>::Action) -> Vec<C> + 'm>;
+
 /// The states beyond the boundary into which a run may be continued.
 pub(crate) type Beyond<'m, M> = Box<dyn Fn(&<M as Model>::State) -> bool + 'm>;
 
@@ -40,6 +44,7 @@ pub struct Explorer<'m, M: Model, C> {
     model: &'m M,
     class: Classify<'m, M, C>,
     held_back: HeldBack<'m, M>,
+    restarts: Restarts<'m, M, C>,
     beyond: Option<Beyond<'m, M>>,
     properties: Vec<Property<M>>,
     max_states: usize,
@@ -75,6 +80,7 @@ pub struct Explored<'m, M: Model, C> {
     pub(crate) graph: Graph,
     pub(crate) class: Classify<'m, M, C>,
     pub(crate) held_back: HeldBack<'m, M>,
+    pub(crate) restarts: Restarts<'m, M, C>,
     pub(crate) beyond: Option<Beyond<'m, M>>,
     progress: RefCell<OnProgress<'m>>,
     /// The class of each label, from label 1.
@@ -99,6 +105,7 @@ where
             model,
             class: Box::new(class),
             held_back: Box::new(|_| Vec::new()),
+            restarts: Box::new(|_, _| Vec::new()),
             beyond: None,
             properties: Vec::new(),
             max_states: MOST_STATES,
@@ -115,6 +122,13 @@ where
         let earlier = self.held_back;
         self.held_back =
             Box::new(move |state| earlier(state).into_iter().chain(steps(state)).collect());
+        self
+    }
+
+    /// Names the classes that an action restarts, as arming a timer again does. A weakly fair class need not be taken
+    /// if it is restarted again and again, although it stays enabled.
+    pub fn restarting(mut self, classes: impl Fn(&M::State, &M::Action) -> Vec<C> + 'm) -> Self {
+        self.restarts = Box::new(classes);
         self
     }
 
@@ -166,7 +180,7 @@ where
                     bits.push(predicate(&state));
                 }
             }
-            walk.expand(expanded, &state, &self.class, &self.held_back)?;
+            walk.expand(expanded, &state, &self)?;
             expanded += 1;
             levels.expanded(expanded, walk.graph.states());
             if walk.graph.targets.len() > MOST_EDGES {
@@ -192,6 +206,7 @@ where
             graph: walk.graph,
             class: self.class,
             held_back: self.held_back,
+            restarts: self.restarts,
             beyond: self.beyond,
             progress: RefCell::new(self.progress),
             classes: walk.classes,
@@ -330,39 +345,55 @@ where
         &mut self,
         number: u32,
         state: &M::State,
-        class: &Classify<'m, M, C>,
-        held_back: &HeldBack<'m, M>,
+        explorer: &Explorer<'m, M, C>,
     ) -> Result<(), ExploreError> {
+        let (class, mut restarts) = (&explorer.class, Vec::new());
         let own = self.graph.fingerprints[number as usize];
         let mut actions = std::mem::take(&mut self.actions);
         self.model.actions(state, &mut actions);
         for action in actions.drain(..) {
-            let class = class(state, &action);
+            let (class, restarted) = (class(state, &action), (explorer.restarts)(state, &action));
             let Some(next) = self.model.next_state(state, action) else {
                 continue;
             };
             let fingerprint = self.hasher.hash_one(&next);
             if fingerprint == own {
                 // A stuttering step, which every state has anyhow.
+                restarts.extend(restarted.into_iter().map(|class| (number, class)));
                 continue;
             }
             let label = class.map_or(Ok(UNLABELLED), |class| self.label(class))?;
             let target = self.number(fingerprint, next, number);
             if target != OUTSIDE || label != UNLABELLED {
-                self.edges.push(Edge { target, label });
+                self.edges.push(Edge::new(target, label));
+            }
+            if target != OUTSIDE {
+                restarts.extend(restarted.into_iter().map(|class| (target, class)));
             }
         }
-        for (action, next) in held_back(state) {
+        for (action, next) in (explorer.held_back)(state) {
             let class = class(state, &action).filter(|_| self.hasher.hash_one(&next) != own);
             if let Some(class) = class {
                 let (target, label) = (OUTSIDE, self.label(class)?);
-                self.edges.push(Edge { target, label });
+                self.edges.push(Edge::new(target, label));
                 self.bounded = true;
             }
         }
         self.actions = actions;
         self.edges.sort_unstable();
         self.edges.dedup();
+        for (target, class) in restarts {
+            let is_enabled = |label: &u16| self.edges.iter().any(|edge| edge.label == *label);
+            if let Some(label) = self.labels.get(&class).copied().filter(is_enabled) {
+                let restarts = true;
+                let edge = Edge {
+                    target,
+                    label,
+                    restarts,
+                };
+                self.graph.restarts.push((number, edge));
+            }
+        }
         for edge in self.edges.drain(..) {
             self.graph.targets.push(edge.target);
             self.graph.labels.push(edge.label);

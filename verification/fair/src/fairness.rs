@@ -48,6 +48,11 @@ pub enum Reason {
         /// The step; 0 for the initial state.
         after: usize,
     },
+    /// This step of the cycle [restarts](crate::Explorer::restarting) the class: enough for weak fairness.
+    Restarted {
+        /// The step.
+        step: usize,
+    },
     /// The class is enabled nowhere in the cycle.
     NeverEnabled,
 }
@@ -58,6 +63,7 @@ impl fmt::Display for Reason {
             Reason::Taken { step } => write!(f, "taken in step {step}"),
             Reason::NotEnabled { after: 0 } => write!(f, "not enabled in the initial state"),
             Reason::NotEnabled { after } => write!(f, "not enabled after step {after}"),
+            Reason::Restarted { step } => write!(f, "restarted in step {step}"),
             Reason::NeverEnabled => write!(f, "enabled nowhere in the cycle"),
         }
     }

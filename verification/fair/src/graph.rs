@@ -22,6 +22,8 @@ pub(crate) struct Graph {
     pub(crate) offsets: Vec<u32>,
     pub(crate) targets: Vec<u32>,
     pub(crate) labels: Vec<u16>,
+    /// The steps that [restart](crate::Explorer::restarting) a class, each with its source, sorted by that.
+    pub(crate) restarts: Vec<(u32, Edge)>,
     /// How many states are initial: the first ones.
     pub(crate) initial: u32,
 }
@@ -31,6 +33,19 @@ pub(crate) struct Graph {
 pub(crate) struct Edge {
     pub(crate) target: u32,
     pub(crate) label: u16,
+    /// Whether the step restarts the class of the label, instead of belonging to it.
+    pub(crate) restarts: bool,
+}
+
+impl Edge {
+    /// A step of the class with this label.
+    pub(crate) fn new(target: u32, label: u16) -> Self {
+        Edge {
+            target,
+            label,
+            restarts: false,
+        }
+    }
 }
 
 impl Graph {
@@ -51,12 +66,19 @@ impl Graph {
         let range = from as usize..to as usize;
         let labels = self.labels[range.clone()].iter();
         let edges = self.targets[range].iter().zip(labels);
-        edges.map(|(&target, &label)| Edge { target, label })
+        edges.map(|(&target, &label)| Edge::new(target, label))
     }
 
     /// The edges of a state to explored states.
     pub(crate) fn inner_edges(&self, state: u32) -> impl Iterator<Item = Edge> {
         self.edges(state).filter(|edge| edge.target != OUTSIDE)
+    }
+
+    /// The steps from a state to explored states that restart a class which is enabled in it.
+    pub(crate) fn restarts(&self, state: u32) -> impl Iterator<Item = Edge> {
+        let first = self.restarts.partition_point(|(from, _)| *from < state);
+        let own = self.restarts[first..].iter();
+        own.map_while(move |(from, edge)| (*from == state).then_some(*edge))
     }
 
     /// Whether an action with the label is enabled in the state.
@@ -94,6 +116,7 @@ impl Graph {
         self.fingerprints.truncate(states as usize);
         self.predecessors.truncate(states as usize);
         self.initial = self.initial.min(states);
+        (self.restarts).retain(|(from, edge)| *from < states && edge.target < states);
         for target in &mut self.targets {
             if *target >= states {
                 *target = OUTSIDE;
@@ -107,6 +130,7 @@ impl Graph {
         self.offsets.shrink_to_fit();
         self.targets.shrink_to_fit();
         self.labels.shrink_to_fit();
+        self.restarts.shrink_to_fit();
     }
 
     pub(crate) fn state_bytes(&self) -> usize {
@@ -116,6 +140,8 @@ impl Graph {
     }
 
     pub(crate) fn edge_bytes(&self) -> usize {
-        self.targets.capacity() * size_of::<u32>() + self.labels.capacity() * size_of::<u16>()
+        self.targets.capacity() * size_of::<u32>()
+            + self.labels.capacity() * size_of::<u16>()
+            + self.restarts.capacity() * size_of::<(u32, Edge)>()
     }
 }

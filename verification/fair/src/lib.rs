@@ -10,7 +10,7 @@
 //! unless that is stated. It is stated per class of actions, the user's own partition of them (the
 //! delivery of each kind of message on each link, each timer, the recovery of each node):
 //!
-//! - [`Fairness::Weak`]: a class that stays enabled is eventually taken;
+//! - [`Fairness::Weak`]: a class that stays enabled is eventually taken, unless it is [restarted](Explorer::restarting) for ever;
 //! - [`Fairness::Strong`]: a class that is enabled infinitely often is eventually taken;
 //! - [`Fairness::None`]: the class need never be taken.
 //!

@@ -46,11 +46,11 @@ where
             .ok_or(gone(0))?;
         let stem = outline.stem.iter().skip(1).map(|target| (*target, None));
         let cycle = outline.cycle.iter();
-        let cycle = cycle.map(|edge| (edge.target, Some(edge.label)));
+        let cycle = cycle.map(|edge| (edge.target, Some(*edge)));
         let mut steps: Vec<StepOf<M, C>> = Vec::new();
-        for (target, label) in stem.chain(cycle) {
+        for (target, edge) in stem.chain(cycle) {
             let at = steps.last().map_or(&initial, |step| &step.state);
-            let step = self.step(at, target, label);
+            let step = self.step(at, target, edge);
             let step = step.ok_or(gone(steps.len() + 1))?;
             steps.push(step);
         }
@@ -62,9 +62,8 @@ where
         })
     }
 
-    /// The first action that leads from a state to the numbered one, and has the label if one is asked
-    /// for.
-    fn step(&self, from: &M::State, target: u32, label: Option<u16>) -> Option<StepOf<M, C>> {
+    /// The first action that leads from a state to the numbered one, and fits the label of `edge` if there is one.
+    fn step(&self, from: &M::State, target: u32, edge: Option<Edge>) -> Option<StepOf<M, C>> {
         let fingerprint = self.graph.fingerprints[target as usize];
         let hashes = hasher();
         // An action is used up by its step, so all are listed twice, as in `Model::next_steps`.
@@ -73,7 +72,11 @@ where
         self.model.actions(from, &mut kept);
         actions.into_iter().zip(kept).find_map(|(action, kept)| {
             let class = (self.class)(from, &action);
-            if label.is_some_and(|label| self.class_of(label) != class.as_ref()) {
+            let fits = |edge: Edge| match (self.class_of(edge.label), edge.restarts) {
+                (Some(wanted), true) => (self.restarts)(from, &action).contains(wanted),
+                (wanted, _) => wanted == class.as_ref(),
+            };
+            if !edge.is_none_or(fits) {
                 return None;
             }
             let state = self.model.next_state(from, action)?;
@@ -110,11 +113,11 @@ where
 
     fn reason(&self, outline: &Outline, label: u16, fairness: Fairness) -> Option<Reason> {
         let stem = outline.stem.len().saturating_sub(1);
-        let taken = |edge: &Edge| edge.label == label;
-        let taken = outline.cycle.iter().position(taken);
-        let taken = taken.map(|at| Reason::Taken {
-            step: stem + 1 + at,
-        });
+        let step = |restarts: bool| {
+            let is_wanted = |edge: &Edge| (edge.label, edge.restarts) == (label, restarts);
+            Some(stem + 1 + outline.cycle.iter().position(is_wanted)?)
+        };
+        let taken = step(false).map(|step| Reason::Taken { step });
         // The states of the cycle, each once.
         let home = outline.stem.last().copied();
         let passed = outline.cycle.iter().map(|edge| edge.target);
@@ -127,9 +130,9 @@ where
         match fairness {
             Fairness::None => None,
             Fairness::Strong => taken,
-            Fairness::Weak => {
-                taken.or(not_enabled.map(|at| Reason::NotEnabled { after: stem + at }))
-            }
+            Fairness::Weak => taken
+                .or(not_enabled.map(|at| Reason::NotEnabled { after: stem + at }))
+                .or(step(true).map(|step| Reason::Restarted { step })),
         }
     }
 }

@@ -30,8 +30,7 @@ pub enum Flaw {
     NotViolated,
 }
 
-/// The steps of a model from a state, each with its class and the state that follows: those that change
-/// the state.
+/// The steps of a model from a state, each with its class and the state that follows.
 type Moves<M, C> = Vec<(<M as Model>::Action, Option<C>, <M as Model>::State)>;
 
 impl<S: PartialEq, A: PartialEq, C: PartialEq + Debug> Lasso<S, A, C> {
@@ -43,15 +42,27 @@ impl<S: PartialEq, A: PartialEq, C: PartialEq + Debug> Lasso<S, A, C> {
         fairness: impl Fn(&C) -> Fairness,
         property: &Property<M>,
     ) -> Result<(), Flaw> {
+        self.check_restarting(model, class, |_, _| Vec::new(), fairness, property)
+    }
+
+    /// [`Lasso::check`] for a model whose actions [restart](crate::Explorer::restarting) classes.
+    pub fn check_restarting<M: Model<State = S, Action = A>>(
+        &self,
+        model: &M,
+        class: impl Fn(&S, &A) -> Option<C>,
+        restarts: impl Fn(&S, &A) -> Vec<C>,
+        fairness: impl Fn(&C) -> Fairness,
+        property: &Property<M>,
+    ) -> Result<(), Flaw> {
         let moves = |state: &S| -> Moves<M, C> {
             let steps = model.next_steps(state).into_iter();
-            let steps = steps.filter(|(_, next)| next != state);
             let classed = steps.map(|(action, next)| {
                 let class = class(state, &action);
                 (action, class, next)
             });
             classed.collect()
         };
+        let mut restarted = Vec::new();
         if !model.init_states().contains(&self.initial) {
             return Err(Flaw::NotInitial);
         }
@@ -63,13 +74,18 @@ impl<S: PartialEq, A: PartialEq, C: PartialEq + Debug> Lasso<S, A, C> {
             if !moves(at).iter().any(same) {
                 return Err(Flaw::NotAStep(number));
             }
+            let classes = restarts(at, &step.action);
+            if step.state == *at && classes.is_empty() {
+                return Err(Flaw::NotAStep(number));
+            }
+            restarted.extend(classes.into_iter().filter(|_| number > self.stem));
             at = &step.state;
         }
         let home = self.state(self.stem).ok_or(Flaw::NoCycle)?;
         if home != at {
             return Err(Flaw::NotClosed);
         }
-        self.is_fair(home, moves, fairness)?;
+        self.is_fair(home, moves, &restarted, fairness)?;
         if self.violates(property) {
             Ok(())
         } else {
@@ -87,21 +103,23 @@ impl<S: PartialEq, A: PartialEq, C: PartialEq + Debug> Lasso<S, A, C> {
         &self,
         home: &S,
         moves: impl Fn(&S) -> Vec<(A, Option<C>, S)>,
+        restarted: &[C],
         fairness: impl Fn(&C) -> Fairness,
     ) -> Result<(), Flaw> {
         let enabled = |state: &S| -> Vec<C> {
-            let classes = moves(state).into_iter();
+            let classes = moves(state).into_iter().filter(|(.., next)| next != state);
             classes.filter_map(|(_, class, _)| class).collect()
         };
         let enabled: Vec<Vec<C>> = self.recurring(home).map(enabled).collect();
         let taken = |class: &C| {
-            let mut steps = self.cycle().iter();
-            steps.any(|step| step.class.as_ref() == Some(class))
+            let mut steps = self.cycle().iter().zip(self.recurring(home));
+            steps.any(|(step, from)| step.class.as_ref() == Some(class) && step.state != *from)
         };
         // A class that is enabled nowhere in the cycle asks for nothing.
         for class in enabled.iter().flatten() {
             let asks = match fairness(class) {
                 Fairness::None => false,
+                Fairness::Weak if restarted.contains(class) => false,
                 Fairness::Weak => enabled.iter().all(|enabled| enabled.contains(class)),
                 Fairness::Strong => true,
             };

@@ -15,8 +15,8 @@
 //!
 //! | what | fairness | it means |
 //! |---|---|---|
-//! | deliveries, per link and kind of message | strong | a message sent infinitely often eventually arrives |
-//! | timers, per node and timer | weak | a timer that stays armed fires |
+//! | deliveries, per link and message | strong | a message sent infinitely often eventually arrives |
+//! | timers, per node and timer | weak | a timer fires, unless it is disarmed or armed again first |
 //! | syncs, per node | weak | a disk that has something to write writes it |
 //! | recoveries, per node | weak | a crashed node restarts, unless it [may stay down](crate::Protocol::nodes_staying_down) |
 //! | requests, per client | none | no client has to make a request |

@@ -218,14 +218,22 @@ impl<P: Protocol> System<P> {
         if let Action::Lose(envelope) = action {
             return Some((step::lose(state, envelope), ShapeId::LOSS));
         }
-        let index = action.node(&*self.protocol)?;
-        let compute = || self.counted_turn(state, index, action);
-        let node = &state.nodes[index];
-        let outcome = (self.recent).get_or_compute(node, &state.clients, action, compute)?;
+        let outcome = self.recent_turn(state, action)?;
         Some((
             step::apply(&*self.protocol, state, &outcome)?,
             outcome.shape,
         ))
+    }
+
+    /// [`System::counted_turn`] through the cache.
+    pub(crate) fn recent_turn(
+        &self,
+        state: &State<P>,
+        action: &Action<P::Machine>,
+    ) -> Option<Arc<TurnOutcome<P>>> {
+        let index = action.node(&*self.protocol)?;
+        let compute = || self.counted_turn(state, index, action);
+        (self.recent).get_or_compute(&state.nodes[index], &state.clients, action, compute)
     }
 
     /// [`System::checked_turn`], with the shape of the turn if the system counts its steps.

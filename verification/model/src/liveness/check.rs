@@ -182,6 +182,7 @@ fn search<P: Protocol>(
     let mut explorer = Explorer::new(live, |state, action| live.class(state, action))
         .properties(promises.map(|one| one.property(&live.system.protocol, &panics)))
         .held_back(|state| live.held_back(state))
+        .restarting(|state, action| live.restarts(state, action))
         .max_states(most)
         .progress(|progress| {
             tuning.set_queued(progress.states - progress.expanded);

@@ -134,6 +134,7 @@ impl<P: Protocol> Judge<'_, '_, P> {
             finding.length = Some(lasso.steps.len());
             let mut trace = self.trace(lasso);
             trace.extend_reason(self.overtaking(lasso).filter(|_| !must_fail));
+            trace.extend_reason(restarted_timer(lasso).filter(|_| !must_fail));
             finding.trace = Some(trace);
             return Ok(());
         }
@@ -250,7 +251,8 @@ impl<P: Protocol> Judge<'_, '_, P> {
     ) -> Result<(), LivenessError> {
         let property = promise.property(&self.live.system.protocol, self.panics);
         let class = |state: &LiveState<P>, action: &_| self.live.class(state, action);
-        let verified = lasso.check(self.live, class, fairness, &property);
+        let restarts = |state: &LiveState<P>, action: &_| self.live.restarts(state, action);
+        let verified = lasso.check_restarting(self.live, class, restarts, fairness, &property);
         verified.map_err(|flaw| LivenessError::NotALasso {
             property: promise.name.clone(),
             flaw,
@@ -316,6 +318,18 @@ impl<P: Protocol> Judge<'_, '_, P> {
         });
         Vec::from_iter(actions.iter().map(|action| live.format_action(action)))
     }
+}
+
+/// A remark on the first timer that does not fire in the cycle only because it is restarted.
+fn restarted_timer<P: Protocol>(lasso: &LiveLasso<P>) -> Option<String> {
+    let mut arguments = lasso.fairness.iter();
+    let class = &arguments
+        .find(|one| matches!(one.reason, Reason::Restarted { .. }))?
+        .class;
+    Some(format!(
+        "{class} never fires, because it is armed again before it expires\n\
+         if its duration rules that out, state `drifting`, or give the timer `Fairness::Strong`"
+    ))
 }
 
 fn path<P: Protocol>(lasso: &LiveLasso<P>) -> Vec<PathStep<P>> {

@@ -71,7 +71,8 @@ impl<P: Protocol> Live<P> {
                 && !changed.any(|(pattern, _)| pattern.matches(&class))
         };
         Live {
-            classes: Classes::new(protocol.nodes()),
+            // Equivalent states must offer the same classes, and their messages and timers can differ.
+            classes: Classes::new(protocol.nodes(), liveness.same.is_some()),
             has_fair_syncs: protocol.nodes().iter().map(is_fair).collect(),
             staying_down: faults::staying_down(&*protocol, &bounds),
             liveness,
@@ -94,6 +95,18 @@ impl<P: Protocol> Live<P> {
             Action::Recover(_) if self.down(&state.whole).count() <= self.staying_down => None,
             _ => self.classes.of(action),
         }
+    }
+
+    /// The classes of the timers that `action` arms again or disarms. Only a timer that is left alone has to fire.
+    pub(super) fn restarts(&self, state: &LiveState<P>, action: &Action<P::Machine>) -> Vec<Class> {
+        let has_timers =
+            |node: &usize| (state.whole.nodes[*node].up()).is_some_and(|up| !up.timers.is_empty());
+        let Some(node) = action.node(self.protocol()).filter(has_timers) else {
+            return Vec::new();
+        };
+        let turn = self.system.recent_turn(&state.whole, action);
+        let timers = turn.iter().flat_map(|turn| &turn.restarted);
+        Vec::from_iter(timers.filter_map(|timer| self.classes.of(&Action::Timeout(node, *timer))))
     }
 
     /// The nodes that are down in `state`.

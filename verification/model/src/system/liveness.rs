@@ -240,6 +240,7 @@ impl<P: Protocol> Liveness<P> {
 
     /// Treats states with the same `canonical_state` as one state. This has to be a bisimulation: two such states must offer
     /// the same actions by class, leading to states that are the same again, and no property may tell them apart.
+    /// All messages of a kind on a link then share a class, and so do all timers of a kind on a node.
     /// `but_for` names what is ignored. A later call replaces this equivalence.
     #[must_use]
     pub fn modulo<E: Hash>(

@@ -106,6 +106,8 @@ pub(crate) struct TurnOutcome<P: Protocol> {
     pub(crate) before: Local<P>,
     pub(crate) after: Local<P>,
     pub(crate) sent: Vec<Cached<Envelope<P::Machine>>>,
+    /// The timers that the turn has armed again or disarmed while they were armed.
+    pub(crate) restarted: Vec<<P::Machine as Machine>::Timer>,
 }
 
 impl<P: Protocol> TurnOutcome<P> {
@@ -367,6 +369,8 @@ struct Turn<'a, P: Protocol> {
     sent: Vec<(NodeId, <P::Machine as Machine>::Message)>,
     /// The [ordered outputs](Protocol::orders_output) that have left.
     released: Vec<<P::Machine as Machine>::Output>,
+    /// See [`TurnOutcome::restarted`].
+    restarted: Vec<<P::Machine as Machine>::Timer>,
     /// The clients, copied only if they change.
     clients: Option<P::Clients>,
 }
@@ -387,6 +391,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
             observer,
             sent: Vec::new(),
             released: Vec::new(),
+            restarted: Vec::new(),
             clients: None,
         }
     }
@@ -415,6 +420,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
             before: (before.nodes[node].clone(), before.clients.clone()),
             after: (parts.nodes.share(after), clients),
             sent,
+            restarted: self.restarted,
         }
     }
 
@@ -682,7 +688,9 @@ struct NodeEnvironment<'a, 'b, P: Protocol> {
 impl<P: Protocol> Environment<P::Machine> for NodeEnvironment<'_, '_, P> {
     fn arm(&mut self, timer: <P::Machine as Machine>::Timer, ticks: Ticks) {
         self.turn.observer.armed(&timer, &ticks);
-        if !self.timers.contains(&timer) {
+        if self.timers.contains(&timer) {
+            self.turn.restarted.push(timer);
+        } else {
             let hash = fixed_hash(&timer);
             let place = self
                 .timers
@@ -692,7 +700,9 @@ impl<P: Protocol> Environment<P::Machine> for NodeEnvironment<'_, '_, P> {
     }
 
     fn disarm(&mut self, timer: <P::Machine as Machine>::Timer) {
-        self.timers.retain(|armed| *armed != timer);
+        if let Some(place) = self.timers.iter().position(|armed| *armed == timer) {
+            self.turn.restarted.push(self.timers.remove(place));
+        }
     }
 
     fn write(&mut self, records: impl ExactSizeIterator<Item = <P::Machine as Machine>::Record>) {

@@ -11,9 +11,9 @@ use std::sync::Arc;
 /// belong to no class, so they never have to happen.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Class {
-    /// A message of a kind arrives over a link.
+    /// A message arrives over a link.
     Deliver {
-        /// The kind: the name of the message's variant.
+        /// The message's debug output, or only the name of its variant if all of that kind share the class.
         kind: Arc<str>,
         /// The sender.
         from: NodeId,
@@ -22,7 +22,7 @@ pub enum Class {
     },
     /// A timer of a node fires.
     Timer {
-        /// The name of the timer's variant.
+        /// The timer's debug output, or only the name of its variant if all of that kind share the class.
         timer: Arc<str>,
         /// The node.
         node: NodeId,
@@ -45,7 +45,7 @@ pub enum Class {
 }
 
 impl Class {
-    /// The class of this timer of `node`.
+    /// The class of all timers of `node` that have the kind of this one.
     #[doc(hidden)]
     pub fn of_timer(node: NodeId, timer: &dyn Debug) -> Self {
         let timer = name(&timer);
@@ -204,7 +204,8 @@ impl Pattern {
             Class::Request { .. } => (What::Request, None, None, None),
         };
         self.what == what
-            && (self.named.as_deref()).is_none_or(|wanted| name.is_some_and(|n| **n == *wanted))
+            && (self.named.as_deref())
+                .is_none_or(|wanted| name.is_some_and(|it| name_in(it) == wanted))
             && (self.client).is_none_or(|client| *class == Class::Request { client })
             && self.from.is_none_or(|wanted| from == Some(wanted))
             && self.at.is_none_or(|wanted| at == Some(wanted))
@@ -235,18 +236,29 @@ impl fmt::Display for Pattern {
     }
 }
 
-/// Finds the class of an action. The kind of a message or timer is parsed from its debug output, and cached.
+/// Finds the class of an action. The texts of messages and timers are cached.
 pub(crate) struct Classes<M: Machine> {
     nodes: Vec<NodeId>,
-    kinds: RefCell<HashMap<u64, Arc<str>, ahash::RandomState>>,
-    timers: RefCell<HashMap<M::Timer, Arc<str>, ahash::RandomState>>,
+    /// Whether all messages or timers of a kind share a class.
+    is_by_kind: bool,
+    messages: RefCell<HashMap<u64, Texts, ahash::RandomState>>,
+    timers: RefCell<HashMap<M::Timer, Texts, ahash::RandomState>>,
+}
+
+/// The texts by which a message or timer is classified.
+#[derive(Clone)]
+struct Texts {
+    kind: Arc<str>,
+    class: Arc<str>,
 }
 
 impl<M: Machine> Classes<M> {
-    pub(crate) fn new(nodes: &[NodeId]) -> Self {
+    /// Each value has a class of its own, unless `is_by_kind`.
+    pub(crate) fn new(nodes: &[NodeId], is_by_kind: bool) -> Self {
         Classes {
             nodes: nodes.to_vec(),
-            kinds: RefCell::default(),
+            is_by_kind,
+            messages: RefCell::default(),
             timers: RefCell::default(),
         }
     }
@@ -257,7 +269,7 @@ impl<M: Machine> Classes<M> {
                 client: request.client,
             },
             Action::Deliver(envelope) => Class::Deliver {
-                kind: self.kind(envelope),
+                kind: self.message(envelope).class,
                 from: envelope.from,
                 to: envelope.to,
             },
@@ -281,25 +293,43 @@ impl<M: Machine> Classes<M> {
     }
 
     pub(crate) fn kind(&self, envelope: &crate::Cached<Envelope<M>>) -> Arc<str> {
-        let mut kinds = self.kinds.borrow_mut();
-        let kind = kinds.entry(envelope.cached_hash());
-        kind.or_insert_with(|| name(&envelope.message)).clone()
+        self.message(envelope).kind
+    }
+
+    fn message(&self, envelope: &crate::Cached<Envelope<M>>) -> Texts {
+        let mut messages = self.messages.borrow_mut();
+        let texts = messages.entry(envelope.cached_hash());
+        (texts.or_insert_with(|| self.texts(&envelope.message))).clone()
     }
 
     fn timer(&self, timer: M::Timer) -> Arc<str> {
         let mut timers = self.timers.borrow_mut();
-        timers.entry(timer).or_insert_with(|| name(&timer)).clone()
+        let texts = timers.entry(timer).or_insert_with(|| self.texts(&timer));
+        texts.class.clone()
+    }
+
+    fn texts(&self, value: &dyn Debug) -> Texts {
+        let text = format!("{value:?}");
+        let kind = Arc::from(name_in(&text));
+        let class = match self.is_by_kind {
+            true => Arc::clone(&kind),
+            false => Arc::from(text),
+        };
+        Texts { kind, class }
     }
 }
 
-/// The name of a value's variant: its debug text up to the first punctuation. All values without a name, such as
-/// numbers, share the name `it`, and so belong to one class.
 fn name(value: &impl Debug) -> Arc<str> {
-    let text = format!("{value:?}");
+    Arc::from(name_in(&format!("{value:?}")))
+}
+
+/// The name of a value's variant: its debug text up to the first punctuation. All values without a name, such as
+/// numbers, share the name `it`.
+fn name_in(text: &str) -> &str {
     let end = text.find(|c: char| !(c.is_alphanumeric() || c == '_'));
     let word = &text[..end.unwrap_or(text.len())];
     let named = word.starts_with(char::is_alphabetic);
-    Arc::from(if named { word } else { "it" })
+    if named { word } else { "it" }
 }
 
 #[cfg(test)]
