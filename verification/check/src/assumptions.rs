@@ -80,6 +80,7 @@ pub fn with_remedy(note: &Note, engine: Engine) -> String {
         (Note::DefaultDrift | Note::Drift { .. }, _) => "`drifting`",
         (Note::NoDurations, _) => "`timer_waits_for`",
         (Note::OrderUntested, _) => "`Checks::simulation`",
+        (Note::WithinBounds, _) => "`assume_within_bounds`",
         (Note::HeldBack { .. }, _) => "`fires`",
         (Note::FairScheduling | Note::RestartsExcept { .. }, _) => "`fair`",
         (Note::IntactDisks, Engine::Safety) => "`losing_disks`, `damaging_records`",

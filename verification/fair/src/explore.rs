@@ -34,6 +34,9 @@ pub(crate) type HeldBack<'m, M> =
 pub(crate) type Restarts<'m, M, C> =
     Box<dyn Fn(&<M as Model>::State, &<M as Model>::Action) -> Vec<C> + 'm>;
 
+/// Whether cutting off a step of a class to a state beyond the boundary may hide a livelock.
+type Suspect<'m, M, C> = Box<dyn Fn(&C, &<M as Model>::State) -> bool + 'm>;
+
 /// The states beyond the boundary into which a run may be continued.
 pub(crate) type Beyond<'m, M> = Box<dyn Fn(&<M as Model>::State) -> bool + 'm>;
 
@@ -45,6 +48,7 @@ pub struct Explorer<'m, M: Model, C> {
     class: Classify<'m, M, C>,
     held_back: HeldBack<'m, M>,
     restarts: Restarts<'m, M, C>,
+    is_suspect: Suspect<'m, M, C>,
     beyond: Option<Beyond<'m, M>>,
     properties: Vec<Property<M>>,
     max_states: usize,
@@ -77,6 +81,8 @@ pub struct Explored<'m, M: Model, C> {
     pub(crate) properties: Vec<Property<M>>,
     /// The bits of each property's predicates.
     pub(crate) truths: Vec<Vec<Bits>>,
+    /// For each property, the [suspect](Explorer::suspecting) steps that do not reach its goal, as sources and labels.
+    pub(crate) cuts: Vec<Vec<(u32, u16)>>,
     pub(crate) graph: Graph,
     pub(crate) class: Classify<'m, M, C>,
     pub(crate) held_back: HeldBack<'m, M>,
@@ -106,6 +112,7 @@ where
             class: Box::new(class),
             held_back: Box::new(|_| Vec::new()),
             restarts: Box::new(|_, _| Vec::new()),
+            is_suspect: Box::new(|_, _| false),
             beyond: None,
             properties: Vec::new(),
             max_states: MOST_STATES,
@@ -129,6 +136,15 @@ where
     /// if it is restarted again and again, although it stays enabled.
     pub fn restarting(mut self, classes: impl Fn(&M::State, &M::Action) -> Vec<C> + 'm) -> Self {
         self.restarts = Box::new(classes);
+        self
+    }
+
+    /// Selects, by their class and the state that they lead to, the steps beyond the boundary that may continue a livelock.
+    /// A property is undecided if a fair one is cut off while a run waits for the goal.
+    ///
+    /// A livelock that raises a bounded counter has no cycle, and the goal may stay reachable from all its states.
+    pub fn suspecting(mut self, is_suspect: impl Fn(&C, &M::State) -> bool + 'm) -> Self {
+        self.is_suspect = Box::new(is_suspect);
         self
     }
 
@@ -170,6 +186,7 @@ where
     pub fn explore(mut self) -> Result<Explored<'m, M, C>, ExploreError> {
         let start = Instant::now();
         let mut walk = Walk::new(self.model, self.max_states);
+        walk.cuts.resize(self.properties.len(), Vec::new());
         let none = |property: &Property<M>| vec![Bits::default(); property.predicates().len()];
         let mut truths: Vec<Vec<Bits>> = self.properties.iter().map(none).collect();
         let mut expanded: u32 = 0;
@@ -203,6 +220,7 @@ where
             properties: self.properties,
             size: Size::default(),
             truths,
+            cuts: walk.cuts,
             graph: walk.graph,
             class: self.class,
             held_back: self.held_back,
@@ -309,6 +327,8 @@ struct Walk<'m, M: Model, C> {
     stop: Option<Stop>,
     actions: Vec<M::Action>,
     edges: Vec<Edge>,
+    /// See [`Explored::cuts`].
+    cuts: Vec<Vec<(u32, u16)>>,
 }
 
 impl<'m, M: Model, C: Clone + Eq + Hash> Walk<'m, M, C>
@@ -330,10 +350,12 @@ where
             stop: None,
             actions: Vec::new(),
             edges: Vec::new(),
+            cuts: Vec::new(),
         };
         for state in model.init_states() {
             let fingerprint = walk.hasher.hash_one(&state);
-            walk.number(fingerprint, state, NO_STATE);
+            // An initial state beyond the boundary is left out.
+            let _ = walk.number(fingerprint, state, NO_STATE);
         }
         walk.graph.initial = walk.graph.states();
         walk.graph.offsets.push(0);
@@ -363,7 +385,12 @@ where
                 continue;
             }
             let label = class.map_or(Ok(UNLABELLED), |class| self.label(class))?;
-            let target = self.number(fingerprint, next, number);
+            let target = self
+                .number(fingerprint, next, number)
+                .unwrap_or_else(|beyond| {
+                    self.cut(number, label, &beyond, explorer);
+                    OUTSIDE
+                });
             if target != OUTSIDE || label != UNLABELLED {
                 self.edges.push(Edge::new(target, label));
             }
@@ -376,6 +403,7 @@ where
             if let Some(class) = class {
                 let (target, label) = (OUTSIDE, self.label(class)?);
                 self.edges.push(Edge::new(target, label));
+                self.cut(number, label, &next, explorer);
                 self.bounded = true;
             }
         }
@@ -404,20 +432,37 @@ where
         Ok(())
     }
 
-    /// The number of a state, which is new if it was not seen yet.
-    fn number(&mut self, fingerprint: u64, state: M::State, predecessor: u32) -> u32 {
+    /// Records a step that the boundary cuts off, if it is suspect.
+    fn cut(&mut self, from: u32, label: u16, next: &M::State, explorer: &Explorer<'m, M, C>) {
+        let class = label
+            .checked_sub(1)
+            .map(|at| &self.classes[usize::from(at)]);
+        if class.is_some_and(|class| (explorer.is_suspect)(class, next)) {
+            for (property, cuts) in explorer.properties.iter().zip(&mut self.cuts) {
+                cuts.extend((!property.is_goal(next)).then_some((from, label)));
+            }
+        }
+    }
+
+    /// The number of a state, which is new if it was not seen yet. A state beyond the boundary is returned as the error.
+    fn number(
+        &mut self,
+        fingerprint: u64,
+        state: M::State,
+        predecessor: u32,
+    ) -> Result<u32, M::State> {
         let fingerprints = &self.graph.fingerprints;
         let same = |number: &u32| fingerprints[*number as usize] == fingerprint;
         if let Some(number) = self.numbers.find(fingerprint, same) {
-            return *number;
+            return Ok(*number);
         }
         if !self.model.within_boundary(&state) {
             self.bounded = true;
-            return OUTSIDE;
+            return Err(state);
         }
         if fingerprints.len() >= self.max_states {
             self.stop = Some(Stop::MaxStates);
-            return OUTSIDE;
+            return Ok(OUTSIDE);
         }
         let number = self.graph.states();
         let hash = |number: &u32| fingerprints[*number as usize];
@@ -425,7 +470,7 @@ where
         self.graph.fingerprints.push(fingerprint);
         self.graph.predecessors.push(predecessor);
         self.frontier.push_back(state);
-        number
+        Ok(number)
     }
 
     fn label(&mut self, class: C) -> Result<u16, ExploreError> {

@@ -70,7 +70,7 @@
 //! that leads there is enabled all the same, so no cycle is called fair because of the bound: a violation
 //! is one of the unbounded model too. Without a violation, a property [holds](Verdict::Holds) only if the boundary hides
 //! no [`Stall`]: fair steps must lead to the goal from every state that waits for it, inside the boundary or, if
-//! [`Explorer::continuing`] allows that, in one run beyond it.
+//! [`Explorer::continuing`] allows that, in one run beyond it. No [suspect](Explorer::suspecting) step may be cut off meanwhile.
 //! Otherwise it is [`Verdict::Undecided`], as it is at the limit on states
 //! ([`Explorer::max_states`]). [`Explored::vacuity`] tells whether a property holds only because the bounds leave nothing
 //! that could violate it.

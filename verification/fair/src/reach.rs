@@ -38,7 +38,7 @@ impl<'a> Reach<'a> {
         reach
     }
 
-    fn waits(&self, state: u32) -> bool {
+    pub(crate) fn waits(&self, state: u32) -> bool {
         self.parents[state as usize] != NO_STATE
     }
 

@@ -199,9 +199,7 @@ where
             } else if components.fair == 0 && self.stop.is_none() && self.graph.initial > 0 {
                 drop(components);
                 let progressing = match self.bounded {
-                    true => {
-                        self.progresses(&self.properties[property], &bad, fairness, of_class)?
-                    }
+                    true => self.progresses(property, &bad, fairness, of_class)?,
                     false => Progressing::Yes,
                 };
                 match progressing {

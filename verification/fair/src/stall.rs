@@ -47,6 +47,8 @@ pub enum StallKind<C> {
     Stuck,
     /// The cycle avoids the goal, and is fair to all classes but these, whose steps the boundary cuts off.
     Cycle(Vec<C>),
+    /// The last state waits for the goal, and the boundary cuts off a [suspect](crate::Explorer::suspecting) step of this class.
+    CutOff(C),
 }
 
 impl<C: Debug> fmt::Display for StallKind<C> {
@@ -55,6 +57,10 @@ impl<C: Debug> fmt::Display for StallKind<C> {
             StallKind::Stuck => {
                 f.write_str("after these steps, no run reaches the goal within the bounds")
             }
+            StallKind::CutOff(class) => write!(
+                f,
+                "after these steps, the bounds cut off a run that may never reach the goal ({class:?})"
+            ),
             StallKind::Cycle(classes) => {
                 let classes = Vec::from_iter(classes.iter().map(|class| format!("{class:?}")));
                 write!(
@@ -84,11 +90,12 @@ where
     /// Looks for a stall of a property that has no fair cycle. `labels` is `fairness` for the classes of the graph.
     pub(crate) fn progresses(
         &self,
-        property: &Property<M>,
+        property: usize,
         bad: &Bad<'_>,
         labels: &[Fairness],
         fairness: &dyn Fn(&C) -> Fairness,
     ) -> Checked<M, C> {
+        let (cuts, property) = (&self.cuts[property], &self.properties[property]);
         let stalled = |kind, outline: &Outline| {
             let path = self.replay(outline, labels)?;
             Ok(Progressing::No(Box::new(Stall { kind, path })))
@@ -123,7 +130,15 @@ where
             }
             reach.release(state);
         }
-        Ok(Progressing::Yes)
+        let mut fair_cuts = cuts.iter().filter_map(|&(state, label)| {
+            let counts = reach.waits(state) && labels[usize::from(label)] != Fairness::None;
+            Some((state, self.class_of(label).filter(|_| counts)?))
+        });
+        let Some((state, class)) = fair_cuts.next() else {
+            return Ok(Progressing::Yes);
+        };
+        let (stem, cycle) = (reach.path_to(state), Vec::new());
+        stalled(StallKind::CutOff(class.clone()), &Outline { stem, cycle })
     }
 
     /// Whether one fair run from `state` reaches the goal beyond the boundary. `released` has the hashes of the states on

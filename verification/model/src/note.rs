@@ -144,6 +144,8 @@ sentences! {
         OverfullCutOff = "runs beyond the bound on messages in flight are cut off",
         /// A step of a liveness search has left the bounds.
         CutOff = "behaviours that leave the bounds are cut off",
+        /// The model accepts that its own bounds cut off runs that wait for a goal.
+        WithinBounds = "no livelock leaves the model's own bounds",
         /// A step of a plain model has left the model's own boundary.
         Boundary = "states outside the model's boundary are not explored",
         /// A liveness search of a protocol continues beyond the bounds.
@@ -284,10 +286,9 @@ sentences! {
         StepCutOff { bound: String, step: String } = "the bound {bound} cuts off every {step}",
         /// A network without capacity loses a kind of message.
         MessageLost { bound: String, step: String } = "the bound {bound} loses every `{step}`",
-        /// A run exceeds a bound that none may exceed.
-        Exceeded { bound: String } = "the bound {bound} cuts off runs that may never reach the goal",
-        /// The model does not have a bound that no run may exceed.
-        UnknownBound { bound: String } = "`never_exceeding` names `{bound}`, which the model's bounds do not list",
+        /// A bound cuts off a fair step of a run that waits for the goal.
+        Exceeded { bound: String } = "after these steps, the bound {bound} cuts off a run that may never reach the goal\n\
+            prevent that run with `timely`, ignore the number with `modulo`, or accept the risk with `assume_within_bounds()`",
         /// No run reaches the goal within the bounds.
         GoalBeyondBounds = "every run leaves the bounds before it reaches the goal",
         /// The bounds exclude every state.
@@ -318,7 +319,6 @@ impl Reason {
             Reason::StepCutOff { .. }
                 | Reason::MessageLost { .. }
                 | Reason::Exceeded { .. }
-                | Reason::UnknownBound { .. }
                 | Reason::GoalBeyondBounds
                 | Reason::NothingExplored
                 | Reason::NoStep

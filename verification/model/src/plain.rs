@@ -74,6 +74,7 @@ pub struct ModelScenario<M: Model> {
     rules: Vec<FairnessRule<M>>,
     depth: Option<usize>,
     continues: bool,
+    stays_within: bool,
     /// Further conditions of the boundary.
     limits: Vec<Condition<M>>,
     /// The name and the value of such a condition, if reports must mention it.
@@ -142,6 +143,7 @@ impl<M: SharedModel> ModelScenario<M> {
             rules: Vec::new(),
             depth: None,
             continues: false,
+            stays_within: false,
             limits: Vec::new(),
             added_limit: None,
             uses_text: false,
@@ -264,6 +266,14 @@ impl<M: SharedModel> ModelScenario<M> {
     #[must_use]
     pub fn continue_beyond_bounds(mut self) -> Self {
         self.continues = true;
+        self
+    }
+
+    /// Assumes that no livelock leaves the boundary or the depth; see
+    /// [`Liveness::assume_within_bounds`](crate::Liveness::assume_within_bounds).
+    #[must_use]
+    pub fn assume_within_bounds(mut self) -> Self {
+        self.stays_within = true;
         self
     }
 

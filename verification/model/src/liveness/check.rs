@@ -189,7 +189,9 @@ fn search<P: Protocol>(
             watch.look(&mut options, progress)
         });
     if live.only.is_none() {
-        explorer = explorer.continuing(|state| live.may_continue(state));
+        explorer = explorer
+            .continuing(|state| live.may_continue(state))
+            .suspecting(|class, next| live.suspect_bound(class, next).is_some());
     }
     let explored = explorer.explore().map_err(LivenessError::from)?;
     if explored.size().states == 0 {

@@ -9,13 +9,12 @@ use crate::system::coverage::Observed;
 use crate::system::faults::{awaited, too_few_crashes};
 use crate::system::liveness::{Class, Condition, Pattern, Promise};
 use crate::system::properties::{NO_FAILURE, no_failure};
-use crate::system::protocol::UNNAMED_BOUND;
 use crate::system::record::PathStep;
 use crate::system::step::Action;
 use crate::text::panic_text;
-use crate::{Category, Protocol, State, Trace, Verdict};
+use crate::{Protocol, State, Trace, Verdict};
 use quorate_fair::{
-    Argument, Explored, Fairness, Form, Lasso, Property, Reason, StallKind, Vacuity,
+    Argument, Explored, Fairness, Form, Lasso, Property, Reason, Stall, StallKind, Vacuity,
 };
 use stateright::Model;
 use std::cell::RefCell;
@@ -145,8 +144,11 @@ impl<P: Protocol> Judge<'_, '_, P> {
             let mut trace = self.trace(&stall.path);
             // A bound that removes a kind of step explains the stall better than the stall itself does.
             let reason = finding.trace.take().and_then(|vacuous| vacuous.reason);
+            let reason = reason.or_else(|| self.exceeded(&stall));
             trace.reason = reason.or_else(|| Some(self.observed.blame(&stall.kind.to_string())));
-            trace.cycle = trace.cycle.filter(|_| stall.kind != StallKind::Stuck);
+            trace.cycle = trace
+                .cycle
+                .filter(|_| matches!(stall.kind, StallKind::Cycle(_)));
             finding.length = Some(stall.path.steps.len());
             finding.trace = Some(trace);
         } else if holds && finding.trace.is_none() {
@@ -204,25 +206,22 @@ impl<P: Protocol> Judge<'_, '_, P> {
         let vacuity = self.observed.vacuity().or_else(of_property);
         vacuity
             .or_else(|| too_few_crashes(self.live.protocol(), &self.live.system.bounds))
-            .or_else(|| self.exceeded())
             .or_else(|| self.misspelt())
     }
 
-    /// A bound that no run may exceed, and that one does, or that the model does not have.
-    fn exceeded(&self) -> Option<String> {
-        let bounds = &self.live.system.bounds;
-        let cuts = |bound| self.observed.coverage.count(Category::CutOff, bound) > 0;
-        self.live.liveness.never_exceeded.iter().find_map(|&bound| {
-            let is_own = bounds.own.iter().any(|(name, _)| *name == bound);
-            // A protocol that does not say which of its bounds was exceeded may mean any of them.
-            if cuts(bound) || is_own && cuts(UNNAMED_BOUND) {
-                let bound = crate::system::coverage::described(bounds, bound);
-                return Some(note::Reason::Exceeded { bound }.into());
-            }
-            let is_known = bounds.list(0).iter().any(|one| one.name == bound);
-            let bound = bound.to_owned();
-            (!is_known).then(|| note::Reason::UnknownBound { bound }.into())
-        })
+    /// The reason for a stall in which a bound cuts off a waiting run, with the name of that bound.
+    fn exceeded(&self, stall: &Stall<LiveState<P>, Action<P::Machine>, Class>) -> Option<String> {
+        let StallKind::CutOff(class) = &stall.kind else {
+            return None;
+        };
+        let (live, last) = (self.live, stall.path.state(stall.path.steps.len())?);
+        let steps = live
+            .next_steps(last)
+            .into_iter()
+            .chain(live.held_back(last));
+        let mut own = steps.filter(|(action, _)| live.class(last, action).as_ref() == Some(class));
+        let bound = own.find_map(|(_, next)| live.suspect_bound(class, &next))?;
+        Some(note::Reason::Exceeded { bound }.into())
     }
 
     /// A pattern that is meant to weaken the assumptions, and names a kind of message or timer that does not occur.

@@ -2,10 +2,10 @@
 //! as the same.
 
 use crate::search::actors::{Snapshot, Stepper};
-use crate::system::coverage::ShapeId;
+use crate::system::coverage::{ShapeId, TIMER_RULE, described};
 use crate::system::faults;
 use crate::system::liveness::{Class, Classes, Liveness, Moment, Pattern};
-use crate::system::protocol::{IN_FLIGHT, Protocol};
+use crate::system::protocol::{IN_FLIGHT, Protocol, UNNAMED_BOUND};
 use crate::system::state::{Node, State};
 use crate::system::step::{Action, node_index};
 use crate::{Bounds, Cached, Envelope, Fairness, System};
@@ -193,6 +193,25 @@ impl<P: Protocol> Live<P> {
     /// ignored, because they limit no counter of the protocol.
     pub(super) fn may_continue(&self, state: &LiveState<P>) -> bool {
         self.liveness.continues || !state.is_against_rule && self.protocol().within(&state.whole)
+    }
+
+    /// The name of the protocol's own bound that cuts off a step of `class` to `next`, unless the model accepts that.
+    pub(super) fn suspect_bound(&self, class: &Class, next: &LiveState<P>) -> Option<String> {
+        let (protocol, bounds) = (self.protocol(), &self.system.bounds);
+        if self.liveness.continues || self.liveness.stays_within {
+            return None;
+        }
+        let bound = match class {
+            _ if !protocol.within(&next.whole) => protocol
+                .exceeded(&next.whole)
+                .unwrap_or(UNNAMED_BOUND)
+                .to_owned(),
+            Class::Timer { timer, .. } if next.is_against_rule => format!("{TIMER_RULE}{timer}"),
+            _ => return None,
+        };
+        // A limit of 0 leaves a feature out, so no number can grow.
+        let is_off = |(name, limit): &(&str, u64)| *name == bound && *limit == 0;
+        (!bounds.own.iter().any(is_off)).then(|| described(bounds, &bound))
     }
 
     /// The state after `action`. The step is not counted.

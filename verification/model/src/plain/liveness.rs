@@ -134,11 +134,12 @@ fn planned<M: SharedModel>(scenario: &ModelScenario<M>) -> LivenessReport {
         }
     });
     let continued = scenario.continues.then_some(Note::PlainContinued);
+    let within = scenario.stays_within.then_some(Note::WithinBounds);
     let finding = |one: &Promise<M>| LivenessFinding::undecided(one.name, &one.form.to_string());
     LivenessReport::planned(
         &scenario.name,
         scenario.bounds(),
-        texts(rules.chain(continued)),
+        texts(rules.chain(continued).chain(within)),
         scenario.promises.iter().map(finding).collect(),
     )
 }
@@ -206,6 +207,8 @@ fn decide<M: SharedModel>(
         });
     if scenario.continues {
         explorer = explorer.continuing(|_| true);
+    } else if !scenario.stays_within {
+        explorer = explorer.suspecting(|_, _| true);
     }
     let explored = explorer.explore().map_err(LivenessError::from)?;
     if explored.size().states == 0 {
@@ -286,7 +289,12 @@ fn judge<M: SharedModel>(
         finding.length = Some(lasso.steps.len());
     } else if let Some(stall) = stall {
         let mut trace = lasso_trace(bounded, &stall.path, Some(stall.kind.to_string()));
-        trace.cycle = trace.cycle.filter(|_| stall.kind != StallKind::Stuck);
+        trace.cycle = trace
+            .cycle
+            .filter(|_| matches!(stall.kind, StallKind::Cycle(_)));
+        let is_cut_off = matches!(stall.kind, StallKind::CutOff(_));
+        let remedy = "remove the growing number from the state, or accept the risk with `assume_within_bounds()`";
+        trace.extend_reason(is_cut_off.then(|| remedy.to_owned()));
         finding.trace = Some(trace);
         finding.length = Some(stall.path.steps.len());
     } else if matches!(decided.verdict, quorate_fair::Verdict::Holds) {

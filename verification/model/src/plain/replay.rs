@@ -34,7 +34,7 @@ pub(super) fn liveness<M: SharedModel>(
     counterexample: &Counterexample,
 ) -> Result<Replay, ReplayMismatch> {
     let violates = &counterexample.violates;
-    scenario.continues = false;
+    (scenario.continues, scenario.stays_within) = (false, true);
     let is_known = scenario
         .promises
         .iter()

@@ -132,6 +132,7 @@ impl<P: Protocol> System<P> {
                 action: Action::Recover(node),
                 node,
                 shape: Default::default(),
+                restarted: Vec::new(),
                 before: (state.nodes[node].clone(), first.clients.clone()),
                 after: (state.nodes[node].clone(), first.clients.clone()),
                 sent: Vec::from_iter(state.network.iter().filter(|one| one.from == id).cloned()),

@@ -29,8 +29,8 @@ pub struct Liveness<P: Protocol> {
     pub(crate) held_back: Vec<Pattern>,
     /// Whether a run may be continued beyond the protocol's own bounds.
     pub(crate) continues: bool,
-    /// The bounds that no run may exceed.
-    pub(crate) never_exceeded: Vec<&'static str>,
+    /// Whether the model assumes that no livelock leaves its own bounds.
+    pub(crate) stays_within: bool,
 }
 
 pub(crate) type Condition<P> = Arc<dyn Fn(&State<P>, &P) -> bool + Send + Sync>;
@@ -117,7 +117,7 @@ impl<P: Protocol> Default for Liveness<P> {
             enough: None,
             held_back: Vec::new(),
             continues: false,
-            never_exceeded: Vec::new(),
+            stays_within: false,
         }
     }
 }
@@ -283,11 +283,13 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// Makes the properties undecided if any run exceeds the protocol's bound of this name. A property that holds then
-    /// holds for any value of that bound.
+    /// Assumes that no livelock raises a number beyond the protocol's own bounds, or needs a timer that [`Protocol::fires`]
+    /// holds back. Without this, a property is undecided if such a bound cuts off a fair step of a run that waits for the goal.
+    ///
+    /// The goal must still be reachable within the bounds. Proposers that outbid each other for ever pass under this assumption.
     #[must_use]
-    pub fn never_exceeding(mut self, bound: &'static str) -> Self {
-        self.never_exceeded.push(bound);
+    pub fn assume_within_bounds(mut self) -> Self {
+        self.stays_within = true;
         self
     }
 
@@ -354,6 +356,7 @@ impl<P: Protocol> Liveness<P> {
         let held_back = self.held_back.iter().map(steps);
         all.extend(held_back.map(|steps| Note::HeldBack { steps }));
         all.extend(self.continues.then_some(Note::Continued));
+        all.extend(self.stays_within.then_some(Note::WithinBounds));
         if let Some(same) = &self.same {
             let but_for = same.but_for.to_owned();
             all.push(Note::SameStates { but_for });

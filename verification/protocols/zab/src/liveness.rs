@@ -99,7 +99,6 @@ impl Progress for ZabLiveness {
         liveness
             .fair(Pattern::timers_of("Heartbeat"), Fairness::Strong)
             .fair(Pattern::timers_of("Quorum"), Fairness::Strong)
-            .never_exceeding(EPOCHS)
     }
 
     fn bounds(&self) -> Bounds {

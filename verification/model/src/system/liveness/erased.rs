@@ -63,7 +63,7 @@ impl<P: Protocol> Liveness<P> {
             enough: self.enough,
             held_back: self.held_back.clone(),
             continues: self.continues,
-            never_exceeded: self.never_exceeded.clone(),
+            stays_within: self.stays_within,
         }
     }
 }
