@@ -44,9 +44,8 @@
 //!
 //! Timers carry a range of *ticks* and the driver draws from it; the length of a tick is the driver's
 //! configuration. A timer of zero ticks fires once the events at hand have been stepped: it is the way
-//! to batch. A model checker ignores durations, and may fire an armed timer at any moment. If a property relies on
-//! the order of two timers, as a lease does, state that order with `Scenario::timer_waits_for`. Searches then assume
-//! it, and simulations test whether the durations justify it.
+//! to batch. A model checker may fire an armed timer at any moment. If a property relies on durations, as a lease does,
+//! bound the drift of clocks with `Scenario::drifting`. Searches then order the timers by their durations.
 //!
 //! A node whose disk is slow looks like one that has stopped. The driver knows better, and
 //! [asks the machine](Machine::waits_for) which timers wait for it.

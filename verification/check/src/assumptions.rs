@@ -77,9 +77,7 @@ pub fn with_remedy(note: &Note, engine: Engine) -> String {
         (Note::NoDuplicates, _) => "`duplications`",
         (Note::Restarts | Note::StayingDown { .. }, _) => "`staying_down`",
         (Note::NeverCrashing { .. }, _) => "`never_crashing`",
-        (Note::DefaultDrift | Note::Drift { .. }, _) => "`drifting`",
-        (Note::NoDurations, _) => "`timer_waits_for`",
-        (Note::OrderUntested, _) => "`Checks::simulation`",
+        (Note::DefaultDrift | Note::Drift { .. } | Note::NoDurations, _) => "`drifting`",
         (Note::WithinBounds, _) => "`assume_within_bounds`",
         (Note::HeldBack { .. }, _) => "`fires`",
         (Note::FairScheduling | Note::RestartsExcept { .. }, _) => "`fair`",
@@ -193,7 +191,7 @@ fn shared_by_searches(runs: &[Run], engine: Engine) -> Vec<Note> {
 fn is_always_listed(premise: &Note) -> bool {
     matches!(
         premise,
-        Note::OrderUntested | Note::SampledTicks | Note::Lookalikes | Note::SameInputs
+        Note::SampledTicks | Note::Lookalikes | Note::SameInputs
     )
 }
 
@@ -298,15 +296,13 @@ impl Run {
                 notes.push(Note::IntactDisks);
             }
         }
-        notes.extend(has(Category::Step, "timer").then_some(Note::NoDurations));
+        let is_timed = self.notes().any(|note| matches!(note, Note::Drift { .. }));
+        notes.extend((has(Category::Step, "timer") && !is_timed).then_some(Note::NoDurations));
         // A liveness search has notes of its own for the rest.
         if self.engine == Engine::Safety {
             let cuts = coverage.of(Category::CutOff);
             let held = Vec::from_iter(cuts.filter_map(|(bound, _)| bound.strip_prefix(TIMER_RULE)));
-            if !self
-                .notes()
-                .any(|note| matches!(note, Note::TimersWait { .. }))
-            {
+            if !is_timed {
                 notes.extend(held.into_iter().map(Note::held_back));
             }
             let is_cut = QUEUES.iter().any(|bound| has(Category::CutOff, bound));

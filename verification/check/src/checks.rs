@@ -420,8 +420,8 @@ impl Checks {
     /// that the driver needs [occasionally](quorate_simulator#the-driver), such as `compact`.
     ///
     /// Some run must reach each `sometimes` property and the premise of each other one. A search with a property of the same
-    /// name can do that instead, unless the protocol relies on the durations of its timers. The runs must then also last
-    /// three times as long as those timers; see [`Scenario::timer_waits_for`](quorate_model::Scenario::timer_waits_for).
+    /// name can do that instead, unless only the simulation tests an invariant that relies on durations. The runs must then
+    /// also last three times as long as the timers; see [`Scenario::drifting`](quorate_model::Scenario::drifting).
     pub fn simulation<S: Subject>(
         self,
         part: impl Into<String>,
@@ -454,9 +454,7 @@ impl Checks {
         };
         let pace = Pace::default();
         let task = SimulationTask::new(part, move |random| pace.run(&make, random));
-        let mut checks = checks.task(task.short());
-        checks.searched.add_short_simulation();
-        checks
+        checks.task(task.short())
     }
 
     /// Adds a set of rules for the command `prove`. [`Checks::link`] tests that the machine follows them, which needs no solver.
@@ -606,11 +604,8 @@ impl Checks {
                 begins(&Self::title(&self.protocol, &*task));
             }
             let plan = Plan::of(&*task);
-            let untested = self.searched.untested_order(&*task);
             let run = plan.run(task, settings);
-            let mut run = run.or_else(|error| recover(&plan, error))?;
-            run.assumed.extend(untested.map(String::from));
-            runs.push(run);
+            runs.push(run.or_else(|error| recover(&plan, error))?);
         }
         Ok(self.named(runs))
     }

@@ -26,7 +26,7 @@
 //!   overfull state. A message whose delivery changes nothing stays in flight.
 //!   On [ordered links](Protocol::is_ordered) only the oldest message of a link can arrive.
 //! - **A timer fires**, if it is armed. Durations are ignored, so more orders are explored than
-//!   clocks allow. [`Scenario::timer_waits_for`] states an order on which a protocol relies.
+//!   clocks allow. With [`Scenario::drifting`], the durations restrict the order.
 //! - **A sync completes**: the records of the oldest unsynced step become durable, and the effects that waited
 //!   for them are released. In production one sync may cover many steps; that is several of these
 //!   with nothing in between.
@@ -168,6 +168,8 @@ pub use system::monitor;
 #[doc(hidden)]
 pub use system::output_order::OUTPUT_ORDER;
 pub use system::properties::{BACKED, CRASH_LOSES, NO_FAILURE, RECOVERS, RESTORED};
+#[doc(hidden)]
+pub use system::protocol::TimerTurn;
 pub use system::protocol::{Bounds, Property, Protocol, Request, ensure};
 pub use system::state::{Envelope, Node, Spent, State, Up};
 pub use system::step::Action;

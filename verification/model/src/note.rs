@@ -114,7 +114,7 @@ sentences! {
         BoundedQueues = "few messages and writes wait at a time",
         /// A simulation has the range of drift that applies without a statement.
         DefaultDrift = "clocks run at half to twice their speed",
-        /// A simulation has the stated range of drift.
+        /// A simulation has the stated range of drift, or a search orders timers by it.
         Drift { percent: usize } = "clocks drift by at most {percent} % and never jump",
         /// The faults of a simulation are drawn from its seeds.
         FaultsEnd = "an outage lasts up to 6 s, and all faults end",
@@ -122,8 +122,6 @@ sentences! {
         RunLength { seconds: usize } = "a run has {seconds} s of faults",
         /// No machine has taken a step in a simulation whose configuration is also searched.
         NoSteps = "no machine takes a step in any run",
-        /// A search assumes an order of timers, and its protocol has no simulation.
-        OrderUntested = "no simulation tests the order of timers",
         /// The ticks of replicated timers are chosen for the timers that are set already.
         SampledTicks = "ticks report only some times, which ignore timers that are set later",
         /// A simulation has restored lost disks. A restore reads the disk of every peer, also of one that stays down.
@@ -192,8 +190,6 @@ sentences! {
         Timely { rule: String, untimely: u8 } = "{rule}, except for {untimely} times",
         /// Any number of these deliveries can fail.
         Lossy { steps: Steps } = "{steps} are lost without limit",
-        /// Some timers fire only while none of some others is armed.
-        TimersWait { steps: Steps, others: Steps } = "{steps} wait for {others}",
         /// The model decides when these timers can fire.
         HeldBack { steps: Steps } = "{steps} fire only as the model's rule allows",
 

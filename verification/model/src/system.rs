@@ -15,7 +15,7 @@
 //! | this file | the actions that are possible in a state, and the effect of the bounds |
 //! | [`step`] | the state after an action |
 //! | [`links`] | the messages that can arrive or be lost next |
-//! | [`faults`] | nodes that never crash or stay down, and timers that wait for others |
+//! | [`faults`] | nodes that never crash or stay down |
 //! | `any/damage.rs` | damaged records and their repair; [`damage`] has the public names |
 //! | [`properties`], [`output_order`] | the built-in properties |
 //! | [`liveness`], [`symmetry`] | the assumptions of fairness, and the interchangeable nodes |
@@ -398,12 +398,6 @@ impl<P: Protocol> System<P> {
                 continue;
             };
             running += usize::from(self.crashing[index]);
-            // The names in `timer_waits_for` are compared with the timers that are ever armed.
-            if !self.protocol.timer_waits().is_empty() {
-                for timer in &up.timers {
-                    report(Withheld::Timer(fixed_hash(timer), *timer, 0));
-                }
-            }
             if self.protocol.is_node_busy(&state.nodes[index]) {
                 let mut requests = Vec::new();
                 self.protocol.requests(state, &mut requests);
@@ -414,7 +408,7 @@ impl<P: Protocol> System<P> {
             }
             for timer in &up.timers {
                 if !offered.contains(&Action::Timeout(index, *timer)) {
-                    report(Withheld::Timer(fixed_hash(timer), *timer, 1));
+                    report(Withheld::Timer(fixed_hash(timer), *timer));
                 }
             }
         }

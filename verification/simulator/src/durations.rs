@@ -2,7 +2,6 @@
 
 use crate::Time;
 use quorate_machine::{Effects, Event, Machine, NodeId, TimerEffect};
-use quorate_model::Pattern;
 use quorate_model::liveness::Class;
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,11 +9,9 @@ use std::collections::{BTreeMap, HashMap};
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct TimerOrder {
-    /// The timers that wait in a search, each with those that they wait for.
-    pub waits: Vec<(Pattern, Pattern)>,
     /// The kinds of step that the model excludes on purpose, such as `timer Retry`.
     pub omitted: Vec<&'static str>,
-    /// Whether the model may hold timers back by a rule that `waits` does not describe.
+    /// Whether the model may hold timers back by a rule of its own.
     pub has_own_rule: bool,
 }
 
@@ -28,8 +25,6 @@ pub struct Durations {
     pub faults_end: Time,
     /// The time of the latest request that a client made before that.
     pub latest_request: Option<Time>,
-    /// The most requests that the clients have made before that, in one run.
-    pub requests_max: u64,
     /// Whether clocks could jump in some run.
     pub has_jumps: bool,
     /// Whether some run had a bound on the drift.
@@ -56,7 +51,6 @@ impl Durations {
         }
         self.faults_end = self.faults_end.max(other.faults_end);
         self.latest_request = self.latest_request.max(other.latest_request);
-        self.requests_max = self.requests_max.max(other.requests_max);
         self.has_jumps |= other.has_jumps;
         self.is_drift_stated |= other.is_drift_stated;
     }
@@ -110,7 +104,6 @@ impl<M: Machine> TimerLog<M> {
     pub(crate) fn request(&mut self, now: Time) {
         if now <= self.durations.faults_end {
             self.durations.latest_request = Some(now);
-            self.durations.requests_max += 1;
         }
     }
 

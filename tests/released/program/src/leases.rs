@@ -3,7 +3,7 @@
 use crate::models::run;
 use crate::{Failure, ensure};
 use quorate::NodeId;
-use quorate::checking::{Checks, Pattern, Scenario, SimulatedModel, command_line};
+use quorate::checking::{Checks, Scenario, SimulatedModel, command_line};
 use quorate::protocol::{Effects, Event, Machine};
 use std::fs;
 use std::path::Path;
@@ -117,9 +117,7 @@ fn untimed(requests: usize, wait_ticks: u32) -> Scenario<Node> {
 }
 
 fn timed(requests: usize, wait_ticks: u32) -> Scenario<Node> {
-    untimed(requests, wait_ticks)
-        .drifting(10)
-        .timer_waits_for(Pattern::timers_of("Wait"), Pattern::timers_of("Lease"))
+    untimed(requests, wait_ticks).drifting(10)
 }
 
 pub fn commands() -> Result<(), Failure> {

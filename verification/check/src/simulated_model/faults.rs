@@ -8,7 +8,6 @@ use std::any::Any;
 
 pub(super) fn timer_order<P: Protocol>(protocol: &P) -> TimerOrder {
     let mut order = TimerOrder::default();
-    order.waits = protocol.timer_waits().to_vec();
     order.omitted = protocol.omitted();
     // Any other model may implement `Protocol::fires`.
     order.has_own_rule = !(protocol as &dyn Any).is::<Scenario<P::Machine>>();

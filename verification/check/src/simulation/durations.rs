@@ -1,10 +1,9 @@
 //! Whether simulated runs are long enough to test the timers on which a protocol relies.
 //!
-//! A search ignores durations. If it assumes an order of timers, only the simulation tests that order, and runs that end
-//! before the timers have fired a few times test nothing. The same holds for a protocol that bounds the drift of clocks and
-//! has no search. Its relevant timers are not named, so all count except the periodic ones, which usually do chores.
+//! If a protocol bounds the drift of clocks, and no search decides its invariants, only the simulation tests its durations.
+//! Runs that end before the timers have fired a few times test nothing. The relevant timers are not named, so all count
+//! except the periodic ones, which usually do chores.
 
-use quorate_model::Pattern;
 use quorate_model::liveness::Class;
 use quorate_model::note::Note;
 use quorate_simulator::{Durations, Time, TimerOrder, TimerUse};
@@ -12,8 +11,6 @@ use std::collections::BTreeMap;
 
 /// The faults and the requests of a run must last this many times as long as a timer.
 const ROUNDS_MIN: u64 = 3;
-/// With fewer requests in a run, hardly any run has two of them around the moment at which a timer expires.
-const REQUESTS_MIN: u64 = 20;
 /// Clocks that jump let a timer of any length fire within about this time.
 const JUMPED_MAX: Time = Time::seconds(2);
 
@@ -27,70 +24,9 @@ pub(super) struct Timers<'a> {
 }
 
 impl<'a> Timers<'a> {
-    /// The reason why the runs do not test that `timers` fire after `others`, if there is one. If the simulation is relieved
-    /// by another with a load, only the length of a run counts, which that one cannot change.
-    pub(super) fn untested_order(
-        &self,
-        statement: &(Pattern, Pattern),
-        is_relieved: bool,
-    ) -> Option<String> {
-        let (timers, others) = statement;
-        let waiting = self.kinds(&|class| timers.matches(class));
-        let awaited = self.kinds(&|class| others.matches(class) && !timers.matches(class));
-        let untested = format!("the runs do not test that {timers} wait for {others}");
-        let Some(decisive_waiting) = decisive(&waiting) else {
-            // The statement of another configuration may be about timers that this one lacks.
-            let is_needed = !is_relieved
-                && self.order.waits.contains(statement)
-                && !timers.kind().is_some_and(|kind| self.is_omitted(kind));
-            return is_needed.then(|| {
-                format!(
-                    "{untested}: no run arms one\nadd requests that do, or name the timer in `omit`"
-                )
-            });
-        };
-        let longest = decisive(&awaited)
-            .filter(|(_, timer)| timer.longest > decisive_waiting.1.longest)
-            .unwrap_or(decisive_waiting);
-        if is_relieved {
-            return Some(format!("{untested}: {}", self.outlasts_faults(longest)?));
-        }
-        let has_fired = waiting.iter().any(|(_, timer)| {
-            timer.has_fired && (timer.longest > Time(0) || decisive_waiting.1.longest == Time(0))
-        });
-        let reason = self.outlasts(longest)
-            .or_else(|| {
-                (!has_fired).then(|| {
-                    format!("none of the {timers} fires before the faults end\nallow the faults, or add the requests, that let one expire")
-                })
-            })?;
-        Some(format!("{untested}: {reason}"))
-    }
-
-    /// Whether some run has armed one of `timers`.
-    pub(super) fn has_armed(&self, timers: &Pattern) -> bool {
-        self.durations
-            .timers
-            .keys()
-            .any(|class| timers.matches(class))
-    }
-
-    /// The reason why the requests are too few to test an order of timers, if they are. A single request cannot conflict with
-    /// another, so it only starts a protocol that its timers drive.
-    pub(super) fn too_few_requests(&self) -> Option<String> {
-        let requests = self.durations.requests_max;
-        (2..REQUESTS_MIN).contains(&requests).then(|| {
-            format!(
-                "a run has at most {requests} requests, which are too few to test the order of timers that a search assumes\n\
-                 add a `Checks::simulation` whose clients make some hundred, and at least {REQUESTS_MIN}\n\
-                 in a test, run those checks with `Checks::run_all` instead of `check_in_test`"
-            )
-        })
-    }
-
     /// The reason why the runs do not test a protocol that bounds the drift of clocks, if there is one.
     pub(super) fn untested_drift(&self) -> Option<String> {
-        let all = self.kinds(&|_| true).into_iter();
+        let all = self.kinds().into_iter();
         let once = all.filter(|(_, timer)| !timer.is_periodic);
         let longest = once.max_by_key(|(_, timer)| timer.longest)?;
         let (kind, reason) = (longest.0, self.outlasts(longest)?);
@@ -111,11 +47,11 @@ impl<'a> Timers<'a> {
         })
     }
 
-    /// The kinds of the timers that are `wanted`, unless the model omits them.
-    fn kinds(&self, wanted: &dyn Fn(&Class) -> bool) -> Vec<Timer<'a>> {
+    /// The kinds of the timers, unless the model omits them.
+    fn kinds(&self) -> Vec<Timer<'a>> {
         let mut kinds = BTreeMap::<_, TimerUse>::new();
         for (class, timer) in &self.durations.timers {
-            if let Some(kind) = kind(class).filter(|kind| wanted(class) && !self.is_omitted(kind)) {
+            if let Some(kind) = kind(class).filter(|kind| !self.is_omitted(kind)) {
                 kinds.entry(kind).or_default().add(*timer);
             }
         }
@@ -166,15 +102,6 @@ impl<'a> Timers<'a> {
             )
         })
     }
-}
-
-/// The timer that a pattern is taken to mean: the longest that is not periodic, or else the shortest periodic one.
-fn decisive<'a>(kinds: &[Timer<'a>]) -> Option<Timer<'a>> {
-    let timed = || kinds.iter().filter(|(_, timer)| timer.longest > Time(0));
-    let once = timed().filter(|(_, timer)| !timer.is_periodic);
-    let longest = once.max_by_key(|(_, timer)| timer.longest);
-    let shortest = || timed().min_by_key(|(_, timer)| timer.longest);
-    longest.or_else(shortest).or(kinds.first()).copied()
 }
 
 fn kind(class: &Class) -> Option<&str> {

@@ -96,12 +96,11 @@ fn merge(all: &Mutex<Reached>, run: Reached) {
         }
     }
     all.durations.add(run.durations);
-    add_missing(&mut all.order.waits, run.order.waits);
     add_missing(&mut all.order.omitted, run.order.omitted);
     all.order.has_own_rule |= run.order.has_own_rule;
 }
 
-pub(super) fn add_missing<T: PartialEq>(all: &mut Vec<T>, items: Vec<T>) {
+fn add_missing<T: PartialEq>(all: &mut Vec<T>, items: Vec<T>) {
     for item in items {
         if !all.contains(&item) {
             all.push(item);

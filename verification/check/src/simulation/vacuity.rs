@@ -1,23 +1,23 @@
 //! The rules against vacuous passes: what the runs of a simulation must have reached, given the searches beside it.
 //!
 //! A goal that no run has reached is left to a search with the same property, and the verdict says so. That is not enough
-//! if the protocol relies on [durations](super::durations), which no search tests.
+//! if the protocol relies on [durations](super::durations) for an invariant that no search has.
 
 use super::SimulationTask;
 use super::durations::Timers;
-use super::source::{Reached, add_missing};
+use super::source::Reached;
 use crate::{Engine, Evidence, Finding, Task};
+use quorate_model::Verdict;
 use quorate_model::note::Note;
-use quorate_model::{Pattern, Verdict};
 use quorate_simulator::{Campaign, Goal, GoalKind};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 /// The reason why runs without a step decide nothing.
 const NO_STEPS: &str =
     "no machine has taken a step in any run; add a client, or arm a timer in `start`";
 
 /// The reason why a goal that a search has is undecided.
-const NOT_SIMULATED: &str = "no simulated run has reached this, and the search ignores the durations on which the protocol relies\n\
+const NOT_SIMULATED: &str = "no simulated run has reached this, and only the simulation tests the durations on which an invariant relies\n\
                              add requests, or shorten all durations of the model in the same ratio";
 
 /// The remedy for runs in which fewer nodes can crash than may stay down.
@@ -27,20 +27,12 @@ const MORE_CRASHES: &str = "lower that number, or remove `never_crashing`, `orde
 #[derive(Clone, Default)]
 pub struct Searched {
     parts: HashSet<String>,
-    /// Each with whether some search has it without assuming an order of timers.
-    properties: HashMap<(Engine, String), bool>,
-    /// The orders that the searches assume.
-    waits: Vec<(Pattern, Pattern)>,
-    /// The number of simulations, without those of links.
-    simulations: usize,
-    /// Those of them that [`Checks::protocol`](crate::Checks::protocol) has added.
-    short_simulations: usize,
+    properties: HashSet<(Engine, String)>,
 }
 
 impl Searched {
     pub(crate) fn add(&mut self, task: &dyn Task) {
         let (engine, declared) = (task.engine(), task.declared());
-        self.simulations += usize::from(engine == Engine::Simulation && !task.is_linked());
         let mut names = match engine {
             Engine::Safety => declared.safety,
             Engine::Liveness => declared.liveness,
@@ -49,31 +41,16 @@ impl Searched {
         // A refuted design says nothing about a sound one whose property has the same name.
         names.retain(|name| !declared.must_fail.contains(name));
         self.parts.insert(task.part().to_owned());
-        for name in names {
-            *self.properties.entry((engine, name)).or_default() |= declared.timer_waits.is_empty();
-        }
-        add_missing(&mut self.waits, declared.timer_waits);
+        (self.properties).extend(names.into_iter().map(|name| (engine, name)));
     }
 
-    /// The note for a search that assumes an order of timers, if the protocol has no simulation.
-    pub(crate) fn untested_order(&self, task: &dyn Task) -> Option<Note> {
-        let is_untested = self.simulations == 0 && !task.declared().timer_waits.is_empty();
-        is_untested.then_some(Note::OrderUntested)
-    }
-
-    /// `None` if no search has the property of `goal`, and otherwise whether one tries every order of timers.
-    fn covers(&self, goal: &Goal) -> Option<bool> {
+    /// Whether some search has the property of `goal`.
+    fn covers(&self, goal: &Goal) -> bool {
         let engine = match goal.kind {
             GoalKind::Cause => Engine::Liveness,
             GoalKind::Example | GoalKind::Premise | GoalKind::Rest => Engine::Safety,
         };
-        let key = (engine, goal.property.clone());
-        self.properties.get(&key).copied()
-    }
-
-    /// Notes that the latest simulation has only the short script of a search.
-    pub(crate) fn add_short_simulation(&mut self) {
-        self.short_simulations += 1;
+        self.properties.contains(&(engine, goal.property.clone()))
     }
 
     /// Judges the runs of a simulation, none of which has failed. They are idle if no machine has taken a step.
@@ -91,29 +68,9 @@ impl Searched {
             .filter(|it| it.kind == GoalKind::Premise);
         let is_all_searched = !reached.goals.is_empty()
             && !order.has_own_rule
-            && invariants.all(|goal| self.covers(goal) == Some(true));
-        let relies_on_drift =
-            durations.is_drift_stated && order.waits.is_empty() && !is_all_searched;
-
-        // A simulation with a search's script leaves the requests to those with a load, if there are any.
-        let loads = self.simulations - self.short_simulations;
-        let is_relieved = task.is_short && loads > 0;
-        let is_only_test = loads == usize::from(!task.is_short);
-        let is_timed = !is_relieved && (relies_on_drift || !order.waits.is_empty());
-        let mut waits = order.waits.iter().chain(&self.waits);
-        let untested = waits.find_map(|statement| timers.untested_order(statement, is_relieved));
-        let is_order_armed = self
-            .waits
-            .iter()
-            .any(|(waiting, _)| timers.has_armed(waiting));
-        let untested = match self.waits.is_empty() {
-            _ if is_relieved => untested,
-            true if relies_on_drift => timers.untested_drift(),
-            false if is_only_test && is_order_armed => {
-                untested.or_else(|| timers.too_few_requests())
-            }
-            _ => untested,
-        };
+            && invariants.all(|goal| self.covers(goal));
+        let is_timed = durations.is_drift_stated && !is_all_searched;
+        let untested = is_timed.then(|| timers.untested_drift()).flatten();
         let is_excused = !is_timed && self.parts.contains(&task.part);
         let mut judgement = Judgement {
             untested,
@@ -124,16 +81,14 @@ impl Searched {
         let mut left = Vec::new();
         for goal in &reached.goals {
             match self.covers(goal) {
-                None => judgement.findings.extend(finding(goal)),
-                Some(_) if goal.is_reached => continue,
+                false => judgement.findings.extend(finding(goal)),
+                true if goal.is_reached => continue,
                 // Runs with more faults than a search has are not judged at rest, whatever the durations.
-                Some(is_untimed)
-                    if is_relieved || (is_untimed && !is_timed) || goal.kind == GoalKind::Rest =>
-                {
+                true if !is_timed || goal.kind == GoalKind::Rest => {
                     left.push(format!("`{}`", goal.property));
                     continue;
                 }
-                Some(_) => judgement.findings.push(Finding {
+                true => judgement.findings.push(Finding {
                     property: goal.property.clone(),
                     verdict: Verdict::Undecided,
                     length: None,
@@ -145,8 +100,6 @@ impl Searched {
         let properties = left.join(", ");
         let notes = [
             is_idle.then_some(Note::NoSteps),
-            (is_only_test && !self.waits.is_empty() && !is_order_armed)
-                .then_some(Note::OrderUntested),
             (!left.is_empty()).then_some(Note::LeftToSearch { properties }),
             timers.note(),
         ];

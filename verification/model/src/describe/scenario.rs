@@ -3,14 +3,16 @@
 mod faults;
 mod history;
 mod summary;
+mod timer_order;
 
 use self::faults::Faults;
 pub use self::history::{ClientView, History, Seen};
 use self::summary::Summaries;
 pub use self::summary::Summary;
+use self::timer_order::TimerOrder;
 use crate::system::BUSY;
 use crate::system::damage::{DAMAGED_RECORDS, Repairs};
-use crate::system::protocol::{LOST_DISKS, SCRIPTS};
+use crate::system::protocol::{LOST_DISKS, SCRIPTS, TimerTurn};
 use crate::{Bounds, Fairness, Liveness, Pattern, Property, Protocol};
 use crate::{Request, State, Symmetry, Up};
 use quorate_machine::{Machine, NodeId};
@@ -582,12 +584,22 @@ impl<M: Machine> Protocol for Scenario<M> {
         self.faults.drift_percent
     }
 
-    fn timer_waits(&self) -> &[(Pattern, Pattern)] {
-        &self.faults.timer_waits
+    fn orders_timers(&self) -> bool {
+        self.faults.drift_percent.is_some()
+    }
+
+    fn follow_timers(&self, clients: &mut History<M>, turn: &TimerTurn<'_, M>) {
+        let drift_percent = self.faults.drift_percent.unwrap_or_default();
+        let is_postponed = |timer| {
+            let mut delayed = self.nodes.chunks(1).chain([&self.nodes[..]]);
+            let config = self.config(turn.node);
+            (turn.after).is_some_and(|up| delayed.any(|it| up.machine.waits_for(config, timer, it)))
+        };
+        clients.timers.follow(turn, drift_percent, &is_postponed);
     }
 
     fn fires(&self, state: &State<Self>, node: NodeId, timer: M::Timer) -> bool {
-        !self.is_waiting(state, node, timer)
+        !self.orders_timers() || state.clients().timers.may_fire(node, timer)
     }
 
     fn is_ordered(&self) -> bool {
@@ -603,6 +615,7 @@ impl<M: Machine> Protocol for Scenario<M> {
             made: vec![0; self.clients.len()],
             seen: Vec::new(),
             summaries: self.summaries.clone(),
+            timers: TimerOrder::new(),
         }
     }
 
@@ -730,7 +743,15 @@ impl<M: Machine> Protocol for Scenario<M> {
     }
 
     fn liveness(&self) -> Liveness<Self> {
-        self.liveness.clone()
+        let mut liveness = self.liveness.clone();
+        // The order of timers decides which steps are possible, and a user's equivalence cannot read it.
+        if let Some(same) = liveness.same.as_mut().filter(|_| self.orders_timers()) {
+            let own = Arc::clone(&same.digest);
+            same.digest = Arc::new(move |scenario, state| {
+                crate::liveness::digest(&(own(scenario, state), &state.clients().timers))
+            });
+        }
+        liveness
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

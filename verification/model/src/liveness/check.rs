@@ -136,6 +136,7 @@ fn planned<P: Protocol>(protocol: &P, tuning: &Tuning) -> LivenessReport {
         });
     }
     let mut assumptions = liveness.notes();
+    assumptions.retain(|note| *note != Note::Untimed || !protocol.orders_timers());
     assumptions.extend(crate::system::links::notes(protocol));
     if protocol.lost_disks() > 0 {
         assumptions.push(Note::NoLostDisks);

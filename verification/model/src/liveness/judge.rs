@@ -6,7 +6,7 @@ use super::report::LivenessFinding;
 use crate::note;
 use crate::report::trace::Cycle;
 use crate::system::coverage::Observed;
-use crate::system::faults::{awaited, too_few_crashes};
+use crate::system::faults::too_few_crashes;
 use crate::system::liveness::{Class, Condition, Pattern, Promise};
 use crate::system::properties::{NO_FAILURE, no_failure};
 use crate::system::record::PathStep;
@@ -274,7 +274,6 @@ impl<P: Protocol> Judge<'_, '_, P> {
             let down = self.live.down(state);
             fairness.extend(down.map(|node| format!("{node} stays down (`staying_down`)")));
         }
-        fairness.extend(self.waiting_timers(path.get(lasso.stem..).unwrap_or_default()));
         Trace {
             cycle: Some(Cycle {
                 after: lasso.stem,
@@ -283,28 +282,6 @@ impl<P: Protocol> Judge<'_, '_, P> {
             }),
             ..Trace::new(self.live.protocol(), &path)
         }
-    }
-
-    /// A line for each timer that does not fire in `cycle`, and that `timer_waits_for` holds back in some of its states.
-    fn waiting_timers(&self, cycle: &[PathStep<P>]) -> Vec<String> {
-        let (protocol, mut lines) = (self.live.protocol(), Vec::new());
-        for (state, _) in cycle {
-            for (index, (id, node)) in protocol.nodes().iter().zip(state.nodes()).enumerate() {
-                for timer in node.up().into_iter().flat_map(|up| &up.timers) {
-                    let Some(others) = awaited(protocol, state, *id, *timer) else {
-                        continue;
-                    };
-                    let timeout = Some(Action::Timeout(index, *timer));
-                    let fires = cycle.iter().any(|(_, action)| *action == timeout);
-                    let line =
-                        format!("timer {timer:?} of {id} waits for {others} (`timer_waits_for`)");
-                    if !fires && !lines.contains(&line) {
-                        lines.push(line);
-                    }
-                }
-            }
-        }
-        lines
     }
 
     /// The steps other than faults that are possible in `state`, but leave it as it is.

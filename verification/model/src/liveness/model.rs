@@ -60,10 +60,7 @@ impl<P: Protocol> Live<P> {
         let omitted = protocol.omitted().into_iter();
         let omitted = omitted.filter_map(|kind| kind.strip_prefix("timer "));
         liveness.held_back.extend(omitted.map(Pattern::timers_of));
-        let waiting = protocol.timer_waits().iter();
-        liveness
-            .held_back
-            .extend(waiting.map(|(timers, _)| timers.clone()));
+        (liveness.held_back).extend(protocol.orders_timers().then(Pattern::timers));
         let is_fair = |node: &NodeId| {
             let class = Class::Sync { node: *node };
             let mut changed = liveness.without.iter().flat_map(|without| &without.assumed);

@@ -32,8 +32,8 @@ impl<P: Protocol> System<P> {
                 // The step that a timer is held back from often shows the reason.
                 let next = self.successor(state, action);
                 let exceeded = next.and_then(|next| self.exceeded(&next));
-                if !self.protocol().timer_waits().is_empty() {
-                    return Some("the assumption `timer_waits_for`".to_owned());
+                if self.protocol().orders_timers() {
+                    return Some("the durations of the timers".to_owned());
                 }
                 exceeded.unwrap_or(UNNAMED_BOUND)
             }

@@ -1,6 +1,6 @@
 //! Timers of a counterexample that fire in an order that their durations do not allow.
 //!
-//! Searches ignore durations, so a protocol that relies on them has counterexamples that no correct clock produces.
+//! Without `drifting`, searches ignore durations, so a protocol that relies on them has counterexamples that no correct clock produces.
 
 use crate::system::pool::Parts;
 use crate::system::record::PathStep;
@@ -73,7 +73,10 @@ impl<P: Protocol> System<P> {
         let has_application = |(state, _): &PathStep<P>| {
             (state.machines()).any(|machine| protocol.application(machine).is_some())
         };
-        if !path.iter().any(is_timeout) || path.first().is_some_and(has_application) {
+        if protocol.orders_timers()
+            || !path.iter().any(is_timeout)
+            || path.first().is_some_and(has_application)
+        {
             return Vec::new();
         }
         // A node's first start arms the same timers as a recovery from its initial disk.
@@ -181,7 +184,7 @@ impl<P: Protocol> System<P> {
         });
         format!(
             "{fired} overtakes {earlier}, which is due earlier\n\
-             searches ignore durations; if the protocol relies on this order, state it with `timer_waits_for`"
+             this search ignores durations; if the protocol relies on them, bound the drift of clocks with `drifting`"
         )
     }
 }

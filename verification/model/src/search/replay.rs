@@ -415,10 +415,10 @@ impl Walk {
             true => self.system.actions(state, &mut offers),
             false => self.system.unbounded_actions(state, &mut offers),
         }
-        // A rule that makes timers wait is an assumption, so it also applies beyond the bounds.
+        // The order of timers is no bound, so it also applies beyond the bounds.
         let protocol = self.system.protocol();
         offers.retain(|action| match action {
-            Action::Timeout(node, timer) if !protocol.timer_waits().is_empty() => {
+            Action::Timeout(node, timer) if protocol.orders_timers() => {
                 protocol.fires(state, protocol.nodes()[*node], *timer)
             }
             _ => true,

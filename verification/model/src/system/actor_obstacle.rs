@@ -12,6 +12,9 @@ pub enum ActorObstacle {
     /// The actor model has no monitors, so it cannot follow a machine with its rules.
     #[error("the actor model cannot be compared with proved rules")]
     Linked,
+    /// An `ActorModel` fires any armed timer.
+    #[error("the actor model ignores the durations of timers")]
+    Timed,
     /// The configuration has no nodes.
     #[error("a plain model has no actor model")]
     NoProtocol,
@@ -30,6 +33,7 @@ impl ActorObstacle {
 
     /// The obstacle to a liveness search, which has no faults of disks in either model.
     pub(crate) fn of_liveness<P: Protocol>(protocol: &P) -> Option<Self> {
-        protocol.is_monitored().then_some(ActorObstacle::Linked)
+        let timed = protocol.orders_timers().then_some(ActorObstacle::Timed);
+        timed.or(protocol.is_monitored().then_some(ActorObstacle::Linked))
     }
 }

@@ -1,7 +1,7 @@
 //! The properties that a configuration declares, known before any search.
 
+use crate::Protocol;
 use crate::system::actor_obstacle::ActorObstacle;
-use crate::{Pattern, Protocol};
 use std::collections::HashSet;
 
 /// The names of a configuration's own properties. A check is planned from them, so that a property which no engine has
@@ -15,9 +15,6 @@ pub struct Declared {
     pub liveness: Vec<String>,
     /// Those of these properties that the configuration must violate.
     pub must_fail: Vec<String>,
-    /// The order of timers that its searches assume; see [`Protocol::timer_waits`].
-    #[doc(hidden)]
-    pub timer_waits: Vec<(Pattern, Pattern)>,
     /// The reason why the actor model cannot repeat the search, if the protocol has one.
     #[doc(hidden)]
     pub actor_obstacle: Option<ActorObstacle>,
@@ -38,7 +35,6 @@ impl Declared {
                 true => liveness.names(),
                 false => Vec::new(),
             },
-            timer_waits: protocol.timer_waits().to_vec(),
             actor_obstacle: ActorObstacle::of_safety(protocol),
         }
     }

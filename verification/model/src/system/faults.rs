@@ -1,9 +1,9 @@
 //! A protocol's assumptions about crashes and timers: their effect on a search, and the notes that report them.
 
-use crate::note::{Note, Steps};
+use crate::note::Note;
 use crate::system::liveness::Class;
-use crate::{Bounds, Fairness, Liveness, Pattern, Protocol, State};
-use quorate_machine::{Machine, NodeId};
+use crate::{Bounds, Fairness, Liveness, Protocol};
+use quorate_machine::NodeId;
 
 /// The nodes that [may crash](Protocol::may_crash), and those that never do.
 pub(crate) fn crashing<P: Protocol>(protocol: &P) -> (Vec<NodeId>, Vec<NodeId>) {
@@ -33,31 +33,7 @@ pub(crate) fn too_few_crashes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Opt
     })
 }
 
-/// The timers that this timer of `node` [waits for](Protocol::timer_waits), if one of them is armed in `state`.
-pub(crate) fn awaited<'a, P: Protocol>(
-    protocol: &'a P,
-    state: &State<P>,
-    node: NodeId,
-    timer: <P::Machine as Machine>::Timer,
-) -> Option<&'a Pattern> {
-    let mut waits = protocol.timer_waits().iter();
-    let (_, others) = waits.find(|(timers, others)| {
-        timers.matches_timer(node, &timer)
-            && protocol
-                .nodes()
-                .iter()
-                .zip(state.nodes())
-                .any(|(id, other)| {
-                    let mut armed = other.up().into_iter().flat_map(|up| &up.timers);
-                    armed.any(|one| {
-                        others.matches_timer(*id, one) && !timers.matches_timer(*id, one)
-                    })
-                })
-    })?;
-    Some(others)
-}
-
-/// The notes on the nodes that never crash and on the timers that wait for others, followed by [`Protocol::assumptions`].
+/// The notes on the nodes that never crash and on the drift that orders timers, followed by [`Protocol::assumptions`].
 pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
     let (crashing, stable) = crashing(protocol);
     let mut notes = Vec::new();
@@ -67,10 +43,12 @@ pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
         notes.extend(crashing.is_empty().then_some(Note::NoCrashes));
         notes.push(Note::never_crashing(&stable));
     }
-    for (timers, others) in protocol.timer_waits() {
-        let [steps, others] = [timers, others].map(|pattern| Steps(pattern.to_string()));
-        notes.push(Note::TimersWait { steps, others });
-    }
+    let drift = protocol
+        .drift_percent()
+        .filter(|_| protocol.orders_timers());
+    notes.extend(drift.map(|percent| Note::Drift {
+        percent: percent as usize,
+    }));
     notes.extend(protocol.assumptions());
     notes
 }

@@ -4,7 +4,7 @@
 
 use crate::system::damage::DAMAGED_RECORDS;
 use crate::system::pool::Parts;
-use crate::system::protocol::LOST_DISKS;
+use crate::system::protocol::{LOST_DISKS, TimerTurn};
 use crate::system::sorting::sort_few;
 use crate::system::step::{Observer, TurnOutcome};
 use crate::{Bounds, Cached, Envelope, Property, Protocol, Request, State, Up};
@@ -141,7 +141,7 @@ impl<M: Machine, P: Protocol<Machine = M>, W: Monitor<M>> Protocol for Monitored
         fn nodes_staying_down() -> usize;
         fn may_crash(node: NodeId) -> bool;
         fn drift_percent() -> Option<u32>;
-        fn timer_waits() -> &[(crate::Pattern, crate::Pattern)];
+        fn orders_timers() -> bool;
         fn assumptions() -> Vec<crate::note::Note>;
         fn is_dead(message: &M::Message, receiver: &M::Durable) -> bool;
         fn is_ordered() -> bool;
@@ -184,6 +184,12 @@ impl<M: Machine, P: Protocol<Machine = M>, W: Monitor<M>> Protocol for Monitored
 
     fn fires(&self, state: &State<Self>, node: NodeId, timer: M::Timer) -> bool {
         self.protocol.fires(&Self::own(state), node, timer)
+    }
+
+    fn follow_timers(&self, clients: &mut Self::Clients, turn: &TimerTurn<'_, M>) {
+        change(&mut clients.own, |own| {
+            self.protocol.follow_timers(own, turn)
+        });
     }
 
     fn exceeded(&self, state: &State<Self>) -> Option<&'static str> {

@@ -4,8 +4,8 @@ use crate::reads::{AMBIGUOUS, track_pairings};
 use crate::report::{Bound, Expectation};
 use crate::system::any::{AnyProtocol, typed};
 use crate::text::{Field, fields, panic_text};
-use crate::{Cached, DiskFault, Liveness, Node, Pattern, Repairs, State, Symmetry, Up};
-use quorate_machine::{Machine, NodeId, Value};
+use crate::{Cached, DiskFault, Liveness, Node, Repairs, State, Symmetry, Up};
+use quorate_machine::{Machine, NodeId, Ticks, Value};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -57,16 +57,22 @@ pub trait Protocol: Sized + Send + Sync + 'static {
     }
 
     /// The percentage, below 100, by which the rate of a simulated clock can differ from true time. No clock jumps then.
-    /// With `None`, the default, a clock runs at half to twice its speed, and jumps. Searches have no clocks.
+    /// With `None`, the default, a clock runs at half to twice its speed, and jumps. Only the searches of a
+    /// [`Scenario`](crate::Scenario::drifting) derive an order of timers from it.
     fn drift_percent(&self) -> Option<u32> {
         None
     }
 
-    /// The timers that [`Protocol::fires`] holds back as an assumption, each with the timers that they wait for.
+    /// Whether [`Protocol::fires`] is the order that follows from the durations of timers, and no bound. A search then calls
+    /// [`Protocol::follow_timers`].
     #[doc(hidden)]
-    fn timer_waits(&self) -> &[(Pattern, Pattern)] {
-        &[]
+    fn orders_timers(&self) -> bool {
+        false
     }
+
+    /// Records in `clients` what a turn has done to the timers of its node.
+    #[doc(hidden)]
+    fn follow_timers(&self, _clients: &mut Self::Clients, _turn: &TimerTurn<'_, Self::Machine>) {}
 
     /// The limits of the model that no bound names, for the verdict of a search.
     #[doc(hidden)]
@@ -404,6 +410,19 @@ pub trait Protocol: Sized + Send + Sync + 'static {
 ///
 /// This is the only reference to a higher layer.
 pub(crate) type Original = Box<dyn crate::PlainCheck>;
+
+/// The effect of a turn on the timers of its node.
+#[doc(hidden)]
+pub struct TimerTurn<'a, M: Machine> {
+    pub(crate) node: NodeId,
+    pub(crate) fired: Option<M::Timer>,
+    /// The timers that the turn has armed, in order.
+    pub(crate) armed: &'a [(M::Timer, Ticks)],
+    /// The node after the turn, if it runs.
+    pub(crate) after: Option<&'a Up<M>>,
+    /// Whether this is the start in the initial state. Those starts have no order.
+    pub(crate) is_initial: bool,
+}
 
 /// A client's command to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -6,6 +6,7 @@ use crate::system::coverage::ShapeId;
 use crate::system::monitor::TurnLog;
 use crate::system::output_order::check_order;
 use crate::system::pool::Parts;
+use crate::system::protocol::TimerTurn;
 use crate::system::state::{Envelope, Node, Spent, State, Up};
 use crate::text::panic_text;
 use crate::{Cached, DiskFault, Protocol, Request, system::links};
@@ -186,6 +187,7 @@ pub(crate) fn start<P: Protocol>(protocol: &P, parts: &Parts<P>) -> (State<P>, V
         let mut log = TurnLog::new(protocol, node, &mut unobserved);
         let mut turn = Turn::new(protocol, parts, &state, node, &mut log);
         let started = turn.start(disk);
+        turn.follow_timers(None, &started, true);
         let outcome = turn.end(node, &Action::Recover(node), started);
         let outcome = log.follow(parts, outcome);
         (state.nodes[node], state.clients) = outcome.after;
@@ -231,6 +233,11 @@ pub(crate) fn take_turn<P: Protocol>(
         let mut turn = Turn::new(protocol, parts, before, node, &mut log);
         let after = turn.execute(&before.nodes[node], action)?;
         let after = turn.judge(&before.nodes[node], after);
+        let fired = match action {
+            Action::Timeout(_, timer) => Some(*timer),
+            _ => None,
+        };
+        turn.follow_timers(fired, &after, false);
         let outcome = turn.end(node, action, after);
         Some(log.follow(parts, outcome))
     })
@@ -369,6 +376,7 @@ struct Turn<'a, P: Protocol> {
     sent: Vec<(NodeId, <P::Machine as Machine>::Message)>,
     /// The [ordered outputs](Protocol::orders_output) that have left.
     released: Vec<<P::Machine as Machine>::Output>,
+    armed: Vec<(<P::Machine as Machine>::Timer, Ticks)>,
     /// See [`TurnOutcome::restarted`].
     restarted: Vec<<P::Machine as Machine>::Timer>,
     /// The clients, copied only if they change.
@@ -391,8 +399,29 @@ impl<'a, P: Protocol> Turn<'a, P> {
             observer,
             sent: Vec::new(),
             released: Vec::new(),
+            armed: Vec::new(),
             restarted: Vec::new(),
             clients: None,
+        }
+    }
+
+    /// Passes the turn to a protocol that [orders its timers](Protocol::orders_timers).
+    fn follow_timers(
+        &mut self,
+        fired: Option<<P::Machine as Machine>::Timer>,
+        after: &Node<P::Machine>,
+        is_initial: bool,
+    ) {
+        if self.protocol.orders_timers() {
+            let turn = TimerTurn {
+                node: self.id,
+                fired,
+                armed: &self.armed,
+                after: after.up(),
+                is_initial,
+            };
+            let clients = (self.clients).get_or_insert_with(|| self.before.clients().clone());
+            self.protocol.follow_timers(clients, &turn);
         }
     }
 
@@ -688,6 +717,7 @@ struct NodeEnvironment<'a, 'b, P: Protocol> {
 impl<P: Protocol> Environment<P::Machine> for NodeEnvironment<'_, '_, P> {
     fn arm(&mut self, timer: <P::Machine as Machine>::Timer, ticks: Ticks) {
         self.turn.observer.armed(&timer, &ticks);
+        self.turn.armed.push((timer, ticks));
         if self.timers.contains(&timer) {
             self.turn.restarted.push(timer);
         } else {

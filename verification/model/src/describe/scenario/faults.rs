@@ -1,8 +1,6 @@
 //! The statements of a scenario about crashes and time.
 
 use super::Scenario;
-use crate::system::faults::awaited;
-use crate::{Pattern, State};
 use quorate_machine::{Machine, NodeId};
 
 /// The statements. By default every node can crash and then restarts, and nothing is promised about clocks.
@@ -11,8 +9,6 @@ pub(super) struct Faults {
     pub(super) staying_down: usize,
     pub(super) never_crashing: Vec<NodeId>,
     pub(super) drift_percent: Option<u32>,
-    /// The timers that wait, each with those that they wait for.
-    pub(super) timer_waits: Vec<(Pattern, Pattern)>,
 }
 
 impl<M: Machine> Scenario<M> {
@@ -58,10 +54,14 @@ impl<M: Machine> Scenario<M> {
     /// Declares that the rate of every clock is within `percent` of true time, and that no clock jumps. By default a
     /// simulated clock runs at half to twice its speed, and jumps.
     ///
-    /// Only simulations have clocks. For a search, state the resulting order with [`Scenario::timer_waits_for`]. Without
-    /// that, a simulation with an invariant that no search has is undecided unless its faults and its requests last three
-    /// times as long as each timer that is neither periodic nor [omitted](Scenario::omit). Its own runs must then also
-    /// reach every `sometimes` property and premise.
+    /// A search then orders the timers by their durations, so it can decide a lease. A timer *precedes* one that is armed
+    /// no earlier if it is shorter by a margin for the drift; on the same node it needs no margin. Once the later timer fires,
+    /// the earlier one is due. A node fires its own timers in that order, and those that are due before one of zero ticks.
+    /// It can still take commands and messages first, as after a pause.
+    ///
+    /// The search does not add up durations that a machine counts in several timeouts. Simulate such a protocol instead. A
+    /// simulation with an invariant that no search has is undecided unless its faults and its requests last three times as
+    /// long as each timer that is neither periodic nor [omitted](Scenario::omit).
     ///
     /// # Panics
     ///
@@ -74,47 +74,5 @@ impl<M: Machine> Scenario<M> {
         );
         self.faults.drift_percent = Some(percent);
         self
-    }
-
-    /// Assumes in searches that one of `timers` fires only while none of `others` is armed, on any node. Timers that both
-    /// patterns name are not waited for. The verdict prints the assumption.
-    ///
-    /// Searches ignore durations, so a lease needs this: the grantor's timer waits for those of the holders, as in
-    /// `timer_waits_for(Pattern::timers_of("Grant"), Pattern::timers_of("Lease"))` or
-    /// `timer_waits_for(Pattern::timers().at(NodeId(1)), Pattern::timers())`.
-    ///
-    /// A timer also waits for one that was armed after it. Simulations ignore the assumption, and so test whether the
-    /// durations justify it. A simulation is undecided unless its faults and its requests last three times as long as these
-    /// timers, and its own runs reach every `sometimes` property and premise. A search is undecided if it arms no timer of a
-    /// named kind, unless [`Scenario::omit`] names it.
-    ///
-    /// In a liveness search, a timer need not fire while those that it waits for are armed again and again.
-    ///
-    /// Timers that no pattern names may outlast a simulated run, and the verdict names them. A pattern without a name stands
-    /// for its longest timer that is not *periodic*, or else for its shortest one. A timer is periodic if its timeout arms it
-    /// again.
-    ///
-    /// Each simulation is judged alone. So the number of requests is not checked if you add several, and nothing checks that
-    /// your load has the search's properties. These rules also cannot see a duration that a machine counts in several timeouts,
-    /// or an unnamed lease whose timers are periodic. So keep a `sometimes` property that needs a lease to expire.
-    ///
-    /// # Panics
-    ///
-    /// If a pattern names other steps than timers.
-    #[track_caller]
-    pub fn timer_waits_for(mut self, timers: Pattern, others: Pattern) -> Self {
-        for pattern in [&timers, &others] {
-            assert!(
-                pattern.is_of_timers(),
-                "`timer_waits_for` takes patterns of timers, not `{pattern}`"
-            );
-        }
-        self.faults.timer_waits.push((timers, others));
-        self
-    }
-
-    /// Whether [`Scenario::timer_waits_for`] holds back this timer of `node`.
-    pub(super) fn is_waiting(&self, state: &State<Self>, node: NodeId, timer: M::Timer) -> bool {
-        awaited(self, state, node, timer).is_some()
     }
 }

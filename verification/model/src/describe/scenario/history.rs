@@ -1,6 +1,7 @@
 //! The requests and outputs that the clients of a scenario have seen.
 
 use super::summary::{Summaries, Summary};
+use super::timer_order::TimerOrder;
 use quorate_machine::{Machine, NodeId};
 use std::fmt;
 
@@ -11,6 +12,8 @@ pub struct History<M: Machine> {
     pub(super) made: Vec<usize>,
     pub(super) seen: Vec<Seen<M>>,
     pub(super) summaries: Summaries<M>,
+    /// Empty, except in the search of a scenario that bounds the drift.
+    pub(super) timers: TimerOrder<M::Timer>,
 }
 
 impl<M: Machine> fmt::Debug for History<M> {
@@ -19,6 +22,9 @@ impl<M: Machine> fmt::Debug for History<M> {
         fields.field("made", &self.made).field("seen", &self.seen);
         for summary in &self.summaries.0 {
             fields.field("summary", summary);
+        }
+        if !self.timers.is_empty() {
+            fields.field("timers", &self.timers);
         }
         fields.finish()
     }

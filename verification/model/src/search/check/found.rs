@@ -198,10 +198,6 @@ impl<P: Protocol> System<P> {
         let omitted = self.protocol.omitted();
         let observe = |tally| Observed::new(tally, &self.bounds, &omitted, scrutiny);
         let mut observed = self.tally.as_ref().map(observe).unwrap_or_default();
-        if !self.protocol.timer_waits().is_empty() {
-            observed.require_named_timers(self.protocol.timer_waits(), &omitted);
-            observed.require_waiting_timers(&omitted);
-        }
         if self.parts.is_mutated.load(Ordering::Relaxed) {
             observed.impossible = vec![crate::system::identity::SHARED.to_owned()];
         }

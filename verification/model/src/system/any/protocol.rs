@@ -5,9 +5,9 @@ use super::machine::{AnyConfig, AnyDurable, AnyMessage};
 use super::state::{envelope, node, observed, request, up};
 use super::{AnyMachine, AnyTimer, AnyValue, typed};
 use crate::system::monitor::Observed;
-use crate::system::protocol::Original;
+use crate::system::protocol::{Original, TimerTurn};
 use crate::{Bounds, Cached, Envelope, Liveness, Node, Property, Protocol, Request};
-use crate::{DiskFault, Field, Pattern, State, Symmetry, Up};
+use crate::{DiskFault, Field, State, Symmetry, Up};
 use quorate_machine::{Machine, NodeId};
 use std::sync::Arc;
 
@@ -97,7 +97,20 @@ forwarded! {
     fn nodes_staying_down() -> usize { P::nodes_staying_down(p) }
     fn may_crash(node: NodeId) -> bool { P::may_crash(p, node) }
     fn drift_percent() -> Option<u32> { P::drift_percent(p) }
-    fn timer_waits() -> &[(Pattern, Pattern)] { P::timer_waits(p) }
+    fn orders_timers() -> bool { P::orders_timers(p) }
+    fn follow_timers(clients: &mut AnyValue, turn: &TimerTurn<'_, AnyMachine>) -> () {
+        let armed = Vec::from_iter(turn.armed.iter().map(|(timer, ticks)| (timer.get(), ticks.clone())));
+        let after = turn.after.filter(|running| !running.machine.is_stopped()).map(up);
+        let mut own = clients.cloned();
+        P::follow_timers(p, &mut own, &TimerTurn {
+            node: turn.node,
+            fired: turn.fired.map(AnyTimer::get),
+            armed: &armed,
+            after: after.as_ref(),
+            is_initial: turn.is_initial,
+        });
+        *clients = AnyValue::new(own);
+    }
     fn assumptions() -> Vec<crate::note::Note> { P::assumptions(p) }
     fn lost_disks() -> u8 { if damage.is_some() { 0 } else { P::lost_disks(p) } }
     fn damaged_records() -> u8 { P::damaged_records(p) }

@@ -79,13 +79,13 @@ fn add(counts: &mut Vec<(&'static str, u64)>, bound: &'static str, count: u64) {
     }
 }
 
-/// Steps that the bounds withhold in a state, with their number.
+/// Steps that the bounds withhold in a state.
 #[derive(Clone, PartialEq, Hash)]
 pub(crate) enum Withheld<T> {
-    /// By the name of the bound.
+    /// The name of the bound, and the number of steps.
     Steps(&'static str, usize),
-    /// An armed timer with its hash. With the number 0, it is only listed in the coverage.
-    Timer(u64, T, usize),
+    /// An armed timer with its hash.
+    Timer(u64, T),
 }
 
 /// The counters of one thread.
@@ -121,11 +121,11 @@ impl Counter<'_> {
     pub(crate) fn add<T: Debug>(&mut self, withheld: &Withheld<T>) {
         match withheld {
             Withheld::Steps(bound, count) => self.withhold(bound, *count),
-            Withheld::Timer(hash, timer, count) => {
+            Withheld::Timer(hash, timer) => {
                 let timers = &mut self.0.timers;
                 match timers.iter_mut().find(|(other, ..)| other == hash) {
-                    Some((.., sum)) => *sum += *count as u64,
-                    None => timers.push((*hash, name(timer), *count as u64)),
+                    Some((.., sum)) => *sum += 1,
+                    None => timers.push((*hash, name(timer), 1)),
                 }
             }
         }

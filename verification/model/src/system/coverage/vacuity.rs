@@ -12,9 +12,9 @@
 use super::kind::{Cause, MESSAGE};
 use super::tally::TIMER_RULE;
 use super::{Category, Coverage, Shape, Tally};
+use crate::Bounds;
 use crate::note::Reason;
 use crate::system::protocol::{IN_FLIGHT, UNNAMED_BOUND, UNSYNCED};
-use crate::{Bounds, Pattern};
 
 const IDLE: &str = "nothing happens in this model: no request, message or timer changes a state; does it have a client?";
 
@@ -84,39 +84,6 @@ impl Observed {
             cutting: cutting.join(", "),
             coverage,
             impossible,
-        }
-    }
-
-    /// Makes the search vacuous if a kind of timer has waited for others, and has never fired.
-    pub(crate) fn require_waiting_timers(&mut self, omitted: &[&str]) {
-        let cuts = self.coverage.of(Category::CutOff);
-        for kind in cuts.filter_map(|(bound, _)| bound.strip_prefix(TIMER_RULE)) {
-            let step = format!("timer {kind}");
-            if self.coverage.count(Category::Timer, kind) == 0 && !omitted.contains(&step.as_str())
-            {
-                self.impossible.push(format!(
-                    "`timer_waits_for` holds back every `{step}`, because a timer that it waits for is always armed"
-                ));
-            }
-        }
-    }
-
-    /// Makes the search vacuous if `waits` names a kind of timer that is never armed.
-    pub(crate) fn require_named_timers(&mut self, waits: &[(Pattern, Pattern)], omitted: &[&str]) {
-        let patterns = waits.iter().flat_map(|(timers, others)| [timers, others]);
-        for kind in patterns.filter_map(Pattern::kind) {
-            let step = format!("timer {kind}");
-            let is_armed = self
-                .coverage
-                .of(Category::Timer)
-                .any(|(armed, _)| armed == kind);
-            let reason = format!(
-                "`timer_waits_for` names `{step}`, which no run arms; is the name misspelt? If not, use `omit(\"{step}\")`"
-            );
-            if !is_armed && !omitted.contains(&step.as_str()) && !self.impossible.contains(&reason)
-            {
-                self.impossible.push(reason);
-            }
         }
     }
 

@@ -176,22 +176,6 @@ impl Pattern {
         self.named.is_some()
     }
 
-    /// The kind of message or timer that the pattern names.
-    #[doc(hidden)]
-    pub fn kind(&self) -> Option<&str> {
-        self.named.as_deref()
-    }
-
-    pub(crate) fn is_of_timers(&self) -> bool {
-        self.what == What::Timer && self.from.is_none()
-    }
-
-    /// [`Pattern::matches`] for a pattern of timers, and this timer of `node`.
-    pub(crate) fn matches_timer(&self, node: NodeId, timer: &dyn Debug) -> bool {
-        self.at.is_none_or(|wanted| wanted == node)
-            && (self.named.as_deref()).is_none_or(|wanted| *name(&timer) == *wanted)
-    }
-
     /// Whether the pattern names the class.
     pub fn matches(&self, class: &Class) -> bool {
         let (what, name, from, at) = match class {
