@@ -4,6 +4,7 @@
 //! is evaluated after every event that can change it, and what must happen in the end must have happened once faults are over.
 
 mod faults;
+mod in_flight;
 mod late_client;
 mod requests;
 mod tracked;
@@ -101,14 +102,10 @@ impl<M: Machine> Latest<M> {
 pub struct SimulatedModel<P: Protocol> {
     protocol: P,
     /// Each node after its latest event. As in the model, a node has seen its completed syncs, and the clients have received
-    /// its outputs. The network has only the messages of each node's latest turn.
+    /// its outputs.
     state: Tracked<P>,
-    /// The messages of the present turn that are not in `state` yet.
-    sent: Vec<Envelope<P::Machine>>,
-    /// For each node, whether `state` already has messages of its present turn.
-    in_turn: Vec<bool>,
     /// For each node, the number of evaluations that may still be deferred until `state` catches up with it. `state` is behind
-    /// before the node's first start, and while clients have an output whose step it lacks.
+    /// before the node's first start, and while the clients or the network show a step that it lacks.
     ahead: Vec<u32>,
     /// The machine of each node after its latest step.
     machines: Vec<Latest<P::Machine>>,
@@ -170,8 +167,6 @@ impl<P: Protocol> SimulatedModel<P> {
             protocol.bounds().own.contains(&(LOST_DISKS, 0)) && protocol.lost_disks() == 0;
         SimulatedModel {
             state: Tracked::new(State::seen(nodes.collect(), protocol.clients())),
-            sent: Vec::new(),
-            in_turn: vec![false; protocol.nodes().len()],
             ahead: vec![DEFERRED_MAX; protocol.nodes().len()],
             machines: vec![Latest::Down; protocol.nodes().len()],
             has_disk: vec![false; protocol.nodes().len()],
@@ -340,6 +335,13 @@ impl<P: Protocol> SimulatedModel<P> {
         });
     }
 
+    /// Postpones evaluations until the state has caught up with `node`.
+    fn defer(&mut self, node: usize) {
+        if self.ahead[node] == 0 {
+            self.ahead[node] = DEFERRED_MAX;
+        }
+    }
+
     /// Asks the protocol whether the latest step of `node` may have done what it did.
     fn stepped(&mut self, node: usize, host: &Host<P::Machine>) -> Result<(), Violation> {
         let (before, after) = (self.machines[node].get(&self.state, node), &host.machine);
@@ -484,9 +486,7 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         self.feed(node, |feed, notify| {
             feed.released(&Promise::Output(output.clone()), notify)
         });
-        if self.ahead[node] == 0 {
-            self.ahead[node] = DEFERRED_MAX;
-        }
+        self.defer(node);
         let node = self.protocol.nodes()[node];
         self.count_event(&RunEvent::Output(node, output));
         let clients = self.state.clients_mut();
@@ -509,7 +509,12 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
             (Happened::Crashed, _) => feed.crashed(),
             _ => {}
         });
-        self.deadlocks.has_disk_fault |= what == Happened::LostDisk || view.is_damaged(node);
+        if what == Happened::LostDisk || view.is_damaged(node) {
+            self.deadlocks.has_disk_fault = true;
+            // The node returns with new connections.
+            let id = self.protocol.nodes()[node];
+            (self.state.network_mut()).retain(|sent| sent.from != id && sent.to != id);
+        }
         self.has_disk[node] &= what == Happened::Stepped;
         match (what, view.host(node)) {
             (Happened::Stepped, Some(host)) => {
@@ -527,7 +532,6 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
                 self.evaluate(node)
             }
             (Happened::Crashed, _) => {
-                self.in_turn[node] = false;
                 let latest = std::mem::replace(&mut self.machines[node], Latest::Down);
                 if let Some(machine) = latest.get(&self.state, node).cloned() {
                     let id = self.protocol.nodes()[node];
@@ -557,37 +561,34 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         from: NodeId,
         message: &<P::Machine as Machine>::Message,
     ) -> bool {
-        if from == self.protocol.nodes()[node] {
+        let (to, is_ordered) = (self.protocol.nodes()[node], self.protocol.is_ordered());
+        if from == to {
             self.feed_message(node, from, message);
+        } else {
+            self.defer(node);
+            in_flight::arrive(self.state.network_mut(), (from, to), message, is_ordered);
         }
         true
     }
 
     fn sent(&mut self, node: usize, to: NodeId, message: &<P::Machine as Machine>::Message) {
         self.feed_message(node, to, message);
-        self.sent.push(Envelope {
-            from: self.protocol.nodes()[node],
-            to,
-            message: message.clone(),
-        });
+        self.defer(node);
+        let (from, message) = (self.protocol.nodes()[node], message.clone());
+        let can_lose = !self.protocol.is_ordered() || self.protocol.loses_messages();
+        in_flight::send(
+            self.state.network_mut(),
+            Envelope { from, to, message },
+            can_lose,
+        );
     }
 
     /// Messages of a node to itself are part of the step that sent them, so a state has none of them.
     fn event_ended(&mut self, view: View<'_, P::Machine>, node: usize) -> Result<(), Violation> {
-        let sent = self.sent.drain(..);
-        match std::mem::replace(&mut self.in_turn[node], true) {
-            true => self.state.add_sent(sent),
-            false => self.state.set_sent(self.protocol.nodes()[node], sent),
-        }
         match view.host(node) {
             Some(host) if host.own().len() == 0 => self.judge(view, node),
             _ => Ok(()),
         }
-    }
-
-    fn turn_ended(&mut self, _: View<'_, P::Machine>, node: usize) -> Result<(), Violation> {
-        self.in_turn[node] = false;
-        Ok(())
     }
 
     fn core(&self, random: &mut Random) -> Vec<usize> {

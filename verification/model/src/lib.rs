@@ -23,7 +23,7 @@
 //!   property [`BACKED`] reads the network, and it must hold for lost messages too. Only when
 //!   the network holds more than its bound must it lose something, and then every choice is
 //!   explored. A search makes that choice within the sending step, and does not store or count the
-//!   overfull state. A message whose delivery changes nothing stays in flight.
+//!   overfull state.
 //!   On [ordered links](Protocol::is_ordered) only the oldest message of a link can arrive.
 //! - **A timer fires**, if it is armed. Durations are ignored, so more orders are explored than
 //!   clocks allow. With [`Scenario::drifting`], the durations restrict the order.

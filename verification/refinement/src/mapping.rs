@@ -101,6 +101,10 @@ impl<M: Machine> Protocol for Members<M> {
         disk.cloned().unwrap_or_default()
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<M>) -> bool {
+        false
+    }
+
     fn clients(&self) -> Self::Clients {
         Vec::new()
     }

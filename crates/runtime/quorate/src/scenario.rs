@@ -473,6 +473,10 @@ impl<S: StateMachine> Protocol for ReplicaScenario<S> {
         }
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> Callers {
         let mut conditions = self.properties.iter();
         let reads_answers = conditions.any(|(_, _, one)| matches!(one, Condition::Answers(_)));

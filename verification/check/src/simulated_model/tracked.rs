@@ -3,9 +3,8 @@
 //! Many events change nothing, and most change only one node. A function of the state is called again only if a part
 //! that it has [read](quorate_model::reads) has changed.
 
-use quorate_machine::NodeId;
 use quorate_model::reads::{Reads, track};
-use quorate_model::{Envelope, Node, Protocol, State};
+use quorate_model::{Cached, Envelope, Node, Protocol, State};
 use std::ops::Deref;
 
 /// A state that counts its changes.
@@ -104,19 +103,7 @@ impl<P: Protocol> Tracked<P> {
         self.change(Reads::CLIENTS).clients_mut()
     }
 
-    pub(super) fn set_sent(
-        &mut self,
-        node: NodeId,
-        sent: impl ExactSizeIterator<Item = Envelope<P::Machine>>,
-    ) {
-        if sent.len() > 0 || self.state.network().any(|one| one.from == node) {
-            self.change(Reads::NETWORK).set_sent(node, sent);
-        }
-    }
-
-    pub(super) fn add_sent(&mut self, sent: impl ExactSizeIterator<Item = Envelope<P::Machine>>) {
-        if sent.len() > 0 {
-            self.change(Reads::NETWORK).add_sent(sent);
-        }
+    pub(super) fn network_mut(&mut self) -> &mut Vec<Cached<Envelope<P::Machine>>> {
+        self.change(Reads::NETWORK).network_mut()
     }
 }

@@ -40,9 +40,7 @@ impl<P: Protocol> Deadlocks<P> {
         let has_losses = counts.lost + counts.cut + counts.undelivered + counts.crashes > 0;
         let is_lossy = !protocol.is_ordered() || protocol.loses_messages();
         let mut state = state.clone();
-        for node in protocol.nodes() {
-            state.set_sent(*node, []);
-        }
+        state.network_mut().clear();
         for (property, is_evaluated) in &mut self.properties {
             if !has_losses || (is_lossy && property.name() == NO_DEADLOCK) {
                 *is_evaluated = true;

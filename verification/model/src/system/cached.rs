@@ -41,7 +41,8 @@ impl<T: Hash> Cached<T> {
 
 impl<T> Cached<T> {
     /// Keeps `value` without its hash, for states that no search compares.
-    pub(crate) fn unhashed(value: T) -> Self {
+    #[doc(hidden)]
+    pub fn unhashed(value: T) -> Self {
         Self::with_hash(value, 0)
     }
 

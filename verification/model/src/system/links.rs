@@ -1,7 +1,7 @@
 //! The links between nodes: which messages can arrive next, and what a report says about the network.
 //!
 //! An unordered network is a multiset. Two reductions apply to it: a message is lost by never arriving, and a message
-//! whose delivery changes nothing stays in flight. On an ordered link either message would block those behind it, so
+//! whose delivery changes nothing [may stay](Protocol::is_consumed) in flight. On an ordered link either message would block those behind it, so
 //! there a loss is a step, and every delivery removes its message.
 //!
 //! Within the bound on messages in flight, an ordered link loses only its oldest message, because a later one can still be

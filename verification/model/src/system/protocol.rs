@@ -135,14 +135,14 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         false
     }
 
-    /// Whether a message leaves the network although its delivery in `state` changes nothing. By default it stays, which
-    /// saves states. A property about an empty network needs it to leave.
+    /// Whether a message leaves the network of a safety search although its delivery in `state` changes nothing; true by
+    /// default. Leaving it there saves states, but is right only if no property, bound or rule depends on its absence.
     fn is_consumed(
         &self,
         _state: &State<Self>,
         _envelope: &crate::Envelope<Self::Machine>,
     ) -> bool {
-        false
+        true
     }
 
     /// Whether the messages from one node to another arrive in the order in which they were sent, as they do over TCP.

@@ -227,15 +227,10 @@ impl<P: Protocol> State<P> {
         self.clients.unhashed_mut()
     }
 
-    /// Replaces the messages in flight from `node` with `sent`.
-    pub fn set_sent(&mut self, node: NodeId, sent: impl IntoIterator<Item = Envelope<P::Machine>>) {
-        self.network.retain(|envelope| envelope.from != node);
-        self.add_sent(sent);
-    }
-
-    /// Adds messages in flight.
-    pub fn add_sent(&mut self, sent: impl IntoIterator<Item = Envelope<P::Machine>>) {
-        self.network.extend(sent.into_iter().map(Cached::unhashed));
+    /// Mutable access to the messages in flight, for a state that is not searched.
+    #[doc(hidden)]
+    pub fn network_mut(&mut self) -> &mut Vec<Cached<Envelope<P::Machine>>> {
+        &mut self.network
     }
 
     /// Counts a crash.
@@ -264,7 +259,8 @@ impl<P: Protocol> State<P> {
         self.nodes().filter_map(Node::machine)
     }
 
-    /// The messages in flight; those of an ordered link oldest first.
+    /// The messages that were sent and have not arrived; those of an ordered link oldest first. A lost message usually
+    /// stays here, because it is one that never arrives.
     pub fn network(&self) -> impl ExactSizeIterator<Item = &Envelope<P::Machine>> {
         self.hashed_network().iter().map(|envelope| &**envelope)
     }

@@ -251,10 +251,8 @@ pub(crate) fn apply<P: Protocol>(
 ) -> Option<State<P>> {
     let TurnOutcome { action, sent, .. } = outcome;
 
-    // A message whose delivery changes nothing stays in the network, instead of making a state that
-    // differs only by its absence. No behaviour is lost, because the extra message may stay undelivered
-    // for ever, and a full network may lose it.
-    // A property that needs an empty network must use `is_consumed`.
+    // A model may leave a message whose delivery changes nothing in the network, to save the state that differs only by
+    // its absence. The extra message may stay undelivered for ever, and a full network may lose it.
     let is_consumed = || match action {
         Action::Deliver(_) if protocol.keeps_delivered() => false,
         Action::Deliver(one) => protocol.is_ordered() || protocol.is_consumed(before, one),

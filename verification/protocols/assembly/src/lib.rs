@@ -140,6 +140,10 @@ impl Protocol for AssemblyModel {
         is_set
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> Senders {
         Senders {
             offered: vec![0; self.limits.spans.len()],

@@ -136,6 +136,10 @@ impl Protocol for Histories {
         false
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) {}
 
     fn requests(&self, state: &State<Self>, out: &mut Vec<Request<History>>) {

@@ -147,6 +147,10 @@ impl Protocol for BroadcastModel {
         Some(applications)
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> Applications {
         Applications::new(self.nodes.len())
     }

@@ -140,6 +140,10 @@ impl Protocol for Members {
         &self.bounds
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> Self::Clients {
         Vec::new()
     }

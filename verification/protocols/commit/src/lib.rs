@@ -236,6 +236,10 @@ impl Protocol for CommitModel {
         }
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> Surroundings {
         let mut surroundings = Surroundings::new(self.limits.transactions.len());
         for (request, txn, participants) in self.begun() {

@@ -396,6 +396,10 @@ impl Protocol for ReplacementModel {
         }
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> World {
         World {
             surroundings: Surroundings::new(1),

@@ -125,11 +125,6 @@ impl Protocol for ServiceModel {
         self.plan.away != Some(node)
     }
 
-    // Timers fire only while nothing is in flight, so a message without effect must leave the network.
-    fn is_consumed(&self, _: &Found, _: &Envelope<Member>) -> bool {
-        true
-    }
-
     // With unlimited losses, the rounds of Paxos would be unbounded.
     fn loses_messages(&self) -> bool {
         let mut calls = self.plan.calls.iter();

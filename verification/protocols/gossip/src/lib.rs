@@ -118,10 +118,6 @@ impl Protocol for GossipModel {
         Some(clients)
     }
 
-    fn is_consumed(&self, _: &State<Self>, _: &Envelope<Gossip>) -> bool {
-        true
-    }
-
     fn clients(&self) -> Clients {
         Clients::new(&self.limits)
     }

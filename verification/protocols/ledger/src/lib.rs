@@ -111,6 +111,10 @@ impl Protocol for LedgerModel {
         }
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> World {
         self.first.clone()
     }

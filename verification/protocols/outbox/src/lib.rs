@@ -90,6 +90,10 @@ impl Protocol for OutboxModel {
         self.limits.lost_disks
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> Clients {
         Clients::default()
     }

@@ -156,6 +156,10 @@ impl Protocol for OwnershipModel {
         is_set
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) {}
 
     fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Cluster>>) {

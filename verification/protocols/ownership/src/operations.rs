@@ -112,6 +112,10 @@ impl<S: Scenario> Protocol for ScenarioModel<S> {
         &self.bounds
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) {}
 
     fn requests(&self, state: &State<Self>, out: &mut Vec<Request<Run<S>>>) {

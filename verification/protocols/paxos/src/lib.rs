@@ -183,6 +183,10 @@ impl Protocol for PaxosModel {
         !self.limits.late_answers && is_too_late(message, receiver)
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> Clients {
         let client = Client {
             invoked: 0,

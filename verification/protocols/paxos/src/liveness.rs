@@ -299,6 +299,10 @@ impl Protocol for PaxosLiveness {
         is_too_late(message, receiver)
     }
 
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<Self::Machine>) -> bool {
+        false
+    }
+
     fn clients(&self) -> Clients {
         Clients(self.client_requests().map(|_| Asking::Idle).collect())
     }
