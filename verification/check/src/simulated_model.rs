@@ -17,6 +17,7 @@ use crate::link::{Feed, Notify};
 use quorate_machine::{Host, Machine, NodeId, Promise};
 use quorate_model::liveness::Followed;
 use quorate_model::note::Reason;
+use quorate_model::reads::Reads;
 use quorate_model::{
     Envelope, Expectation, Liveness, Node, Property, Protocol, Request, RunModel, State,
 };
@@ -688,6 +689,15 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
     /// A monitor maps the steps that a search has, and would not know the records of a compaction.
     fn varies_driver(&self) -> bool {
         self.feeds.is_empty()
+    }
+
+    /// All messages that have not arrived are lost. A liveness search removes those, so a goal may need an empty network.
+    fn without_traffic(&mut self) {
+        if self.evaluated.1.has_read(Reads::NETWORK) && self.state.network().len() > 0 {
+            self.state.network_mut().clear();
+            let see = |state: &State<P>| self.promises.see(state, &self.protocol);
+            self.state.call(&mut self.evaluated.1, see);
+        }
     }
 
     fn at_rest(&mut self, counts: &Counts) -> Result<(), Violation> {

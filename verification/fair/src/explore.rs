@@ -3,7 +3,7 @@
 use crate::bits::Bits;
 use crate::fairness::Fairness;
 use crate::graph::{Edge, Graph, NO_STATE, OUTSIDE, UNLABELLED};
-use crate::property::Property;
+use crate::property::{Form, Property};
 use crate::report::{Size, Stop};
 use ahash::RandomState;
 use hashbrown::{HashMap, HashTable};
@@ -81,7 +81,7 @@ pub struct Explored<'m, M: Model, C> {
     pub(crate) properties: Vec<Property<M>>,
     /// The bits of each property's predicates.
     pub(crate) truths: Vec<Vec<Bits>>,
-    /// For each property, the [suspect](Explorer::suspecting) steps that do not reach its goal, as sources and labels.
+    /// For each property, the [suspect](Explorer::suspecting) steps that do not end a wait for its goal, as sources and labels.
     pub(crate) cuts: Vec<Vec<(u32, u16)>>,
     pub(crate) graph: Graph,
     pub(crate) class: Classify<'m, M, C>,
@@ -140,7 +140,7 @@ where
     }
 
     /// Selects, by their class and the state that they lead to, the steps beyond the boundary that may continue a livelock.
-    /// A property is undecided if a fair one is cut off while a run waits for the goal.
+    /// A property is undecided if one is cut off while a run waits for the goal, whatever the fairness of its class.
     ///
     /// A livelock that raises a bounded counter has no cycle, and the goal may stay reachable from all its states.
     pub fn suspecting(mut self, is_suspect: impl Fn(&C, &M::State) -> bool + 'm) -> Self {
@@ -439,7 +439,8 @@ where
             .map(|at| &self.classes[usize::from(at)]);
         if class.is_some_and(|class| (explorer.is_suspect)(class, next)) {
             for (property, cuts) in explorer.properties.iter().zip(&mut self.cuts) {
-                cuts.extend((!property.is_goal(next)).then_some((from, label)));
+                let ends_wait = property.form() != Form::EventuallyAlways && property.is_goal(next);
+                cuts.extend((!ends_wait).then_some((from, label)));
             }
         }
     }

@@ -130,11 +130,9 @@ where
             }
             reach.release(state);
         }
-        let mut fair_cuts = cuts.iter().filter_map(|&(state, label)| {
-            let counts = reach.waits(state) && labels[usize::from(label)] != Fairness::None;
-            Some((state, self.class_of(label).filter(|_| counts)?))
-        });
-        let Some((state, class)) = fair_cuts.next() else {
+        let mut waiting = cuts.iter().filter(|(state, _)| reach.waits(*state));
+        let first = waiting.find_map(|&(state, label)| Some((state, self.class_of(label)?)));
+        let Some((state, class)) = first else {
             return Ok(Progressing::Yes);
         };
         let (stem, cycle) = (reach.path_to(state), Vec::new());

@@ -114,6 +114,7 @@ pub fn scenario(reused: bool, set_per_round: bool) -> Scenario<Node> {
     })
     .bounds(Bounds {
         crashes: 0,
+        duplications: 0,
         ..Bounds::default()
     })
     .sometimes("all parties pass", move |state| {

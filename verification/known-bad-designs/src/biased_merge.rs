@@ -114,6 +114,7 @@ pub fn scenario(rule: Rule) -> Scenario<Replica> {
     let replicas = Scenario::<Replica>::new(name, 2, move |me, _| (me, rule))
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .copies(1);

@@ -130,6 +130,7 @@ pub fn scenario(sighted: bool) -> Scenario<Replica> {
     Scenario::new(name, 2, place)
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .client([Update, Update])

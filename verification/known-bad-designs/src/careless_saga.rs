@@ -128,6 +128,7 @@ pub fn scenario(flaw: Flaw) -> Scenario<Node> {
     Scenario::<Node>::new(name, 2, |_, _| flaw)
         .bounds(Bounds {
             unsynced: 1,
+            duplications: 0,
             ..Bounds::default()
         })
         .client_fn(|me, node| (node == COORDINATOR && me.request().is_none()).then_some(Order))

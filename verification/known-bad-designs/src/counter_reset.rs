@@ -126,6 +126,7 @@ pub fn scenario(counts_on: bool) -> Scenario<Process> {
     Scenario::new(name, 2, rule)
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .client([EventAt { clock_ms: 1 }])

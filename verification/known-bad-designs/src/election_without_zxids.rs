@@ -147,6 +147,7 @@ pub fn scenario(compares: bool) -> Scenario<Member> {
     Scenario::new(name, 3, setup)
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .client([Command::Write])

@@ -154,6 +154,7 @@ pub fn scenario(fenced: bool) -> Scenario<Node> {
     Scenario::new(name, 3, place)
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .client([WriteTrace])

@@ -261,6 +261,7 @@ pub fn scenario(durable: bool, never_gives_up: bool) -> Scenario<Node> {
         .bounds(Bounds {
             unsynced: 1,
             in_flight: 3,
+            duplications: 0,
             ..Bounds::default()
         })
         .client([BeginTransaction])

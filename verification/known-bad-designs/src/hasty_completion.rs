@@ -112,6 +112,7 @@ pub fn design() -> Explained<KnownBadDesign<Scenario<Hasty>>> {
     )
     .bounds(Bounds {
         crashes: 0,
+        duplications: 0,
         ..Bounds::default()
     })
     .client([Span {

@@ -135,6 +135,7 @@ pub fn scenario(gives_up: bool) -> Scenario<Site> {
     Scenario::new(name, 2, move |_, _| gives_up)
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .client_fn(|me, node| (node == SOURCE && me.request().is_none()).then_some(Command::Write))

@@ -206,6 +206,7 @@ pub fn scenario(anomaly: Anomaly, reads_locally: bool) -> Scenario<Replica> {
     Scenario::new(name, 3, setup)
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .client([Request::Write])

@@ -201,6 +201,7 @@ pub fn scenario(without: Rule) -> Scenario<Node> {
         .bounds(Bounds {
             crashes: 0,
             in_flight: 2,
+            duplications: 0,
             ..Bounds::default()
         })
         .bound("proposals at other nodes", 0, |state| {

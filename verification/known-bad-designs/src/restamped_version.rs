@@ -92,6 +92,7 @@ pub fn scenario(stamps: bool) -> Scenario<Region> {
     Scenario::<Region>::new(name, 2, move |me, _| (me, stamps))
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .client([Span("root")])

@@ -117,6 +117,7 @@ pub fn scenario(abstains: bool) -> Scenario<Member> {
     Scenario::new(name, 3, setup)
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .client([Command::Propose(1)])

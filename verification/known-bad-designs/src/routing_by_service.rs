@@ -113,6 +113,7 @@ pub fn scenario(key: Key) -> Scenario<Collector> {
     Scenario::<Collector>::new(name, COLLECTORS, move |_, _| key)
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .client([span(0, false)])

@@ -32,7 +32,7 @@
 //! [`LivenessReport::cut`] tells whether there are any. A violation is still real, since an action that leads outside
 //! counts as enabled and no cycle is fair because of a bound. Without a violation, a property holds only if the bounds
 //! hide no stall: from every state that waits for the goal, fair steps must lead to it within the protocol's own bounds,
-//! and those bounds must cut off no fair step of such a state, unless the model [assumes](Liveness::assume_within_bounds) that.
+//! and those bounds must cut off no step of such a state but a fault, unless the model [assumes](Liveness::assume_within_bounds) that.
 //! Otherwise the property is undecided, and its trace leads to such a state.
 //!
 //! A property is [undecided](crate::Verdict::Undecided) also if it would hold vacuously: if a bound cuts off every

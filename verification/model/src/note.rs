@@ -282,7 +282,7 @@ sentences! {
         StepCutOff { bound: String, step: String } = "the bound {bound} cuts off every {step}",
         /// A network without capacity loses a kind of message.
         MessageLost { bound: String, step: String } = "the bound {bound} loses every `{step}`",
-        /// A bound cuts off a fair step of a run that waits for the goal.
+        /// A bound cuts off a step of a run that waits for the goal.
         Exceeded { bound: String } = "after these steps, the bound {bound} cuts off a run that may never reach the goal\n\
             prevent that run with `timely`, ignore the number with `modulo`, or accept the risk with `assume_within_bounds()`",
         /// No run reaches the goal within the bounds.

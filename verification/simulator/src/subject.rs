@@ -299,6 +299,10 @@ pub trait Subject {
         size_of_val(message)
     }
 
+    /// Called after the last fault while nothing is in flight.
+    #[doc(hidden)]
+    fn without_traffic(&mut self) {}
+
     /// Called after the last fault while nothing is in flight, if every request of the run has reached its machine.
     #[doc(hidden)]
     fn at_rest(&mut self, _counts: &Counts) -> Result<(), Violation> {

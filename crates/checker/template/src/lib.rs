@@ -156,7 +156,6 @@ pub fn two_nodes(crashes: u8) -> Scenario<MaxRegister> {
         })
         // Liveness: this happens in the end, although nodes crash and messages are lost.
         // Every crashed node restarts. With `.staying_down(1)`, one may not, and this property fails.
-        .losses(1)
         .leads_to("the disks agree in the end", |state| !agree(state), agree)
 }
 

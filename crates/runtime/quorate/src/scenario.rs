@@ -140,6 +140,7 @@ impl<S: StateMachine> ReplicaScenario<S> {
                 crashes: 0,
                 in_flight: 1,
                 unsynced: 1,
+                duplications: 0,
                 ..Bounds::default()
             },
             never_crashing: Vec::new(),

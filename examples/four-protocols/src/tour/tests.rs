@@ -113,6 +113,7 @@ fn a_bug_that_is_not_found_fails_the_tour() {
     let without_crash = unsaved_vote::scenario().bounds(Bounds {
         crashes: 0,
         in_flight: 1,
+        duplications: 0,
         ..Bounds::default()
     });
     let bug = Checks::new(unsaved_vote::NAME).safety(KnownBadDesign {

@@ -87,6 +87,7 @@ fn checks(name: &str, persists: bool) -> Checks {
         crashes: 1,
         in_flight: 1,
         unsynced: 1,
+        duplications: 0,
         ..Bounds::default()
     };
     let searched = scenario(persists, 2)

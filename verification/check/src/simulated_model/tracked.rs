@@ -29,6 +29,10 @@ impl Call {
         reads: Reads::ALL,
         changes: 0,
     };
+
+    pub(super) fn has_read(&self, part: Reads) -> bool {
+        self.reads != Reads::ALL && self.reads.overlaps(part)
+    }
 }
 
 impl<P: Protocol> Deref for Tracked<P> {

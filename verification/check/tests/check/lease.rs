@@ -4,7 +4,7 @@
 
 use quorate_check::{Checks, Settings, SimulatedModel, Table, passed};
 use quorate_machine::{Effects, Event, Machine, NodeId};
-use quorate_model::{Bounds, Options, Pattern, Scenario, State, Verdict, check};
+use quorate_model::{Bounds, Options, Scenario, State, Verdict, check};
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{Plan, run};
 
@@ -168,9 +168,7 @@ fn untimed(requests: usize, mistake: Option<Mistake>) -> Scenario<Node> {
 }
 
 fn lease(requests: usize, mistake: Option<Mistake>) -> Scenario<Node> {
-    untimed(requests, mistake)
-        .drifting(10)
-        .timer_waits_for(Pattern::timers_of("Wait"), Pattern::timers_of("Lease"))
+    untimed(requests, mistake).drifting(10)
 }
 
 fn checks() -> Checks {
@@ -220,12 +218,7 @@ fn the_lease_passes_under_its_assumptions() {
     let runs = checks().run(&settings).unwrap();
     let table = Table(&runs).to_string();
     assert!(passed(&runs), "{table}");
-    for assumed in [
-        "clocks drift by at most 10 %",
-        "Wait timers wait for Lease timers",
-    ] {
-        assert!(table.contains(assumed), "{table}");
-    }
+    assert!(table.contains("clocks drift by at most 10 %"), "{table}");
 }
 
 #[test]
@@ -240,7 +233,7 @@ fn a_lease_without_a_margin_fails_if_clocks_drift() {
     let mistake = Some(Mistake::NoMargin);
     let seed = failing_seed(|| simulated(mistake));
     assert!(!fails(seed, simulated(mistake).drifting(0)));
-    assert_eq!(searched(lease(3, mistake)), Verdict::Holds);
+    assert_eq!(searched(lease(3, mistake)), Verdict::Violated);
 }
 
 #[test]
@@ -259,7 +252,7 @@ fn a_holder_that_works_at_once_fails_after_a_pause() {
         seed,
         simulated(mistake).without_faults([Kind::Pause])
     ));
-    assert_eq!(searched(lease(3, mistake)), Verdict::Holds);
+    assert_eq!(searched(lease(3, mistake)), Verdict::Violated);
 }
 
 #[test]

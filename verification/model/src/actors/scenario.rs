@@ -159,7 +159,9 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
     }
 
     fn liveness_of(model: &ActorModel<A, C, H>) -> Liveness<Self> {
-        let mut liveness = Liveness::default().fair(Pattern::requests(), Fairness::Weak);
+        let mut liveness = Liveness::default()
+            .losses(0)
+            .fair(Pattern::requests(), Fairness::Weak);
         if model.lossy_network == LossyNetwork::Yes {
             liveness = liveness.lossy(Pattern::deliveries());
         }

@@ -12,6 +12,7 @@ pub use self::summary::Summary;
 use self::timer_order::TimerOrder;
 use crate::system::BUSY;
 use crate::system::damage::{DAMAGED_RECORDS, Repairs};
+use crate::system::liveness::Class;
 use crate::system::protocol::{LOST_DISKS, SCRIPTS, TimerTurn};
 use crate::{Bounds, Fairness, Liveness, Pattern, Property, Protocol};
 use crate::{Request, State, Symmetry, Up};
@@ -85,6 +86,8 @@ pub struct Scenario<M: Machine> {
     bounds: Bounds,
     promises_max: usize,
     copies_max: usize,
+    /// The argument of [`Scenario::duplicating`].
+    duplications: Option<u8>,
     is_ordered: bool,
     loses_messages: bool,
     lost_disks: u8,
@@ -161,6 +164,7 @@ impl<M: Machine> Scenario<M> {
             bounds: Bounds::default(),
             promises_max: PROMISES_MAX,
             copies_max: COPIES_MAX,
+            duplications: None,
             is_ordered: false,
             loses_messages: false,
             lost_disks: 0,
@@ -187,6 +191,22 @@ impl<M: Machine> Scenario<M> {
     pub fn bounds(mut self, mut bounds: Bounds) -> Self {
         bounds.own.append(&mut self.bounds.own);
         self.bounds = bounds;
+        self.with_stated_duplications()
+    }
+
+    /// Lets this many messages arrive twice in a run of a search, also on [ordered links](Scenario::ordered). This replaces
+    /// [`Bounds::duplications`].
+    pub fn duplicating(mut self, limit: u8) -> Self {
+        self.duplications = Some(limit);
+        self.with_stated_duplications()
+    }
+
+    fn with_stated_duplications(mut self) -> Self {
+        let own = &mut self.bounds.duplications;
+        let is_unstated = self.is_ordered && *own == Bounds::default().duplications;
+        *own = self
+            .duplications
+            .unwrap_or(if is_unstated { 0 } else { *own });
         self
     }
 
@@ -210,6 +230,8 @@ impl<M: Machine> Scenario<M> {
 
     /// Makes the messages from one node to another arrive in the order in which they were sent, as they do over TCP. Any
     /// of them can still be lost, because a connection can break. See [`Protocol::is_ordered`].
+    ///
+    /// No message arrives twice, unless [`Scenario::duplicating`] or a higher bound than the default asks for that.
     pub fn ordered(mut self) -> Self {
         self.bounds.own.retain(|(name, _)| *name != COPIES);
         Scenario {
@@ -217,6 +239,7 @@ impl<M: Machine> Scenario<M> {
             loses_messages: true,
             ..self
         }
+        .with_stated_duplications()
     }
 
     /// [`Scenario::ordered`] on links that lose no message, not even one to a node that is down.
@@ -518,7 +541,7 @@ impl<M: Machine> Scenario<M> {
         self
     }
 
-    /// The maximum number of messages lost in a run of the liveness check.
+    /// The maximum number of messages lost in a run of the liveness check; 1 by default.
     pub fn losses(mut self, losses: u8) -> Self {
         self.liveness = self.liveness.losses(losses);
         self
@@ -591,6 +614,15 @@ impl<M: Machine> Protocol for Scenario<M> {
     fn follow_timers(&self, clients: &mut History<M>, turn: &TimerTurn<'_, M>) {
         let drift_percent = self.faults.drift_percent.unwrap_or_default();
         let is_postponed = |timer| {
+            // A timer that the model leaves out must not hold back the others.
+            let class = Class::of_timer(turn.node, &timer);
+            let mut omitted = self
+                .omitted
+                .iter()
+                .filter_map(|step| step.strip_prefix("timer "));
+            if omitted.any(|kind| Pattern::timers_of(kind).matches(&class)) {
+                return true;
+            }
             let mut delayed = self.nodes.chunks(1).chain([&self.nodes[..]]);
             let config = self.config(turn.node);
             (turn.after).is_some_and(|up| delayed.any(|it| up.machine.waits_for(config, timer, it)))

@@ -94,9 +94,17 @@ impl Subject for Nodes {
         let taken = path
             .iter()
             .filter_map(|(state, action)| Some(system.step(state, action.as_ref()?)));
-        let changes = Vec::from_iter(path.iter().map(|(state, action)| match action {
-            Some(action) if system.successor(state, action).is_none() => NO_EFFECT.to_owned(),
-            _ => String::new(),
+        let changes = Vec::from_iter(path.iter().map(|(state, action)| {
+            match action {
+                Some(action)
+                    if system
+                        .recent_turn(state, action)
+                        .is_some_and(|it| it.is_idle()) =>
+                {
+                    NO_EFFECT.to_owned()
+                }
+                _ => String::new(),
+            }
         }));
         let mut view = View {
             steps: taken.collect(),

@@ -304,7 +304,7 @@ fn restarted_timer<P: Protocol>(lasso: &LiveLasso<P>) -> Option<String> {
         .class;
     Some(format!(
         "{class} never fires, because it is armed again before it expires\n\
-         if its duration rules that out, state `drifting`, or give the timer `Fairness::Strong`"
+         if its duration rules that out, give the timer `Fairness::Strong`"
     ))
 }
 

@@ -235,6 +235,12 @@ impl<P: Protocol> Live<P> {
             (None, Action::Deliver(envelope)) if !self.protocol().keeps_delivered() => {
                 (crate::system::step::lose(&last.whole, envelope), None)
             }
+            // Restarting a timer changes no state, but can keep that timer from firing.
+            (None, Action::Timeout(..) | Action::Request(_) | Action::Deliver(_))
+                if !self.restarts(last, action).is_empty() =>
+            {
+                (last.whole.clone(), None)
+            }
             (None, _) => return None,
         };
         self.limit_queues(&last.whole, &mut next);

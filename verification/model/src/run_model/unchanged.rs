@@ -9,7 +9,7 @@ use crate::system::any::{AnyMachine, AnyProtocol};
 use crate::system::pool::Parts;
 use crate::system::record::PathStep;
 use crate::system::step::{self, Observer};
-use crate::{Action, Property, Trace};
+use crate::{Action, Property, Protocol, Trace};
 use quorate_machine::Machine;
 
 /// Each request whose machine changes costs a replay of the path, so a longer path lists all of those.
@@ -37,7 +37,14 @@ pub(super) fn mark(
             && (step.at.is_none() || !arms_timer(&path[index], protocol))
             && (before.nodes == after.nodes || is_needless());
         idle.extend(is_idle.then_some(index));
-        if is_idle || (before == after && client(&path[index]).is_none()) {
+        let only_restarts = || {
+            matches!(path[index].1, Some(Action::Deliver(_)))
+                && !protocol.is_ordered()
+                && (&before.nodes, &before.clients) == (&after.nodes, &after.clients)
+                && before.network.len() > after.network.len()
+                && arms_timer(&path[index], protocol)
+        };
+        if is_idle || only_restarts() || (before == after && client(&path[index]).is_none()) {
             step.now = Some(UNCHANGED.to_owned());
         }
     }

@@ -1,4 +1,4 @@
-//! Timers of a counterexample that fire in an order that their durations do not allow.
+//! Timers of a counterexample that fire in another order than their durations suggest.
 //!
 //! Without `drifting`, searches ignore durations, so a protocol that relies on them has counterexamples that no correct clock produces.
 
@@ -73,10 +73,7 @@ impl<P: Protocol> System<P> {
         let has_application = |(state, _): &PathStep<P>| {
             (state.machines()).any(|machine| protocol.application(machine).is_some())
         };
-        if protocol.orders_timers()
-            || !path.iter().any(is_timeout)
-            || path.first().is_some_and(has_application)
-        {
+        if !path.iter().any(is_timeout) || path.first().is_some_and(has_application) {
             return Vec::new();
         }
         // A node's first start arms the same timers as a recovery from its initial disk.
@@ -182,9 +179,12 @@ impl<P: Protocol> System<P> {
             let node = self.protocol().nodes()[one.node];
             format!("timer {:?} of {node} ({ticks} ticks)", one.timer)
         });
-        format!(
-            "{fired} overtakes {earlier}, which is due earlier\n\
-             this search ignores durations; if the protocol relies on them, bound the drift of clocks with `drifting`"
-        )
+        let remark = match self.protocol().orders_timers() {
+            true => "the drift of the clocks, or a pause of the node, allows this order",
+            false => {
+                "this search ignores durations; if the protocol relies on them, bound the drift of clocks with `drifting`"
+            }
+        };
+        format!("{fired} overtakes {earlier}, which is due earlier\n{remark}")
     }
 }

@@ -110,7 +110,7 @@ impl<P: Protocol> Default for Liveness<P> {
             ],
             without: Vec::new(),
             timing: None,
-            losses: 0,
+            losses: 1,
             lossy: Vec::new(),
             same: None,
             fails: false,
@@ -224,7 +224,7 @@ impl<P: Protocol> Liveness<P> {
         self
     }
 
-    /// The maximum number of messages lost in a run.
+    /// The maximum number of messages lost in a run; 1 by default.
     #[must_use]
     pub fn losses(mut self, losses: u8) -> Self {
         self.losses = losses;
@@ -284,7 +284,8 @@ impl<P: Protocol> Liveness<P> {
     }
 
     /// Assumes that no livelock raises a number beyond the protocol's own bounds, or needs a timer that [`Protocol::fires`]
-    /// holds back. Without this, a property is undecided if such a bound cuts off a fair step of a run that waits for the goal.
+    /// holds back. Without this, a property is undecided if such a bound cuts off a step of a run that waits for the goal.
+    /// Crashes and other faults do not count.
     ///
     /// The goal must still be reachable within the bounds. Proposers that outbid each other for ever pass under this assumption.
     #[must_use]

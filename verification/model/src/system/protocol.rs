@@ -440,7 +440,8 @@ pub struct Request<M: Machine> {
 pub struct Bounds {
     /// Crashes in a run, of all nodes together. Simulations ignore this bound; see [`Protocol::may_crash`].
     pub crashes: u8,
-    /// Deliveries in a run that leave the message in the network, to be delivered again.
+    /// Deliveries in a run that leave the message in the network, to be delivered again. A
+    /// [`Scenario`](crate::Scenario::ordered) with ordered links does not take the default.
     pub duplications: u8,
     /// Messages in flight. Above this number the network must lose some, and every choice is explored. So a search
     /// covers all runs in which, at any moment, at most this many of the messages in flight will ever
@@ -453,13 +454,13 @@ pub struct Bounds {
     pub own: Vec<(&'static str, u64)>,
 }
 
-/// One crash, no duplicates, four messages in flight, two unsynced batches a node: enough for most
+/// One crash, one duplicate, four messages in flight, two unsynced batches a node: enough for most
 /// bugs of a small protocol, and explored in seconds.
 impl Default for Bounds {
     fn default() -> Self {
         Bounds {
             crashes: 1,
-            duplications: 0,
+            duplications: 1,
             in_flight: 4,
             unsynced: 2,
             own: Vec::new(),

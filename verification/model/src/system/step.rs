@@ -715,6 +715,7 @@ struct NodeEnvironment<'a, 'b, P: Protocol> {
 impl<P: Protocol> Environment<P::Machine> for NodeEnvironment<'_, '_, P> {
     fn arm(&mut self, timer: <P::Machine as Machine>::Timer, ticks: Ticks) {
         self.turn.observer.armed(&timer, &ticks);
+        let is_zero = *ticks.end() == 0;
         self.turn.armed.push((timer, ticks));
         if self.timers.contains(&timer) {
             self.turn.restarted.push(timer);
@@ -725,6 +726,10 @@ impl<P: Protocol> Environment<P::Machine> for NodeEnvironment<'_, '_, P> {
                 .partition_point(|armed| fixed_hash(armed) <= hash);
             self.timers.insert(place, timer);
         }
+        // A timer of zero ticks fires within the turn, so nothing can postpone it.
+        self.turn
+            .restarted
+            .retain(|other| !is_zero || *other != timer);
     }
 
     fn disarm(&mut self, timer: <P::Machine as Machine>::Timer) {

@@ -164,7 +164,7 @@ fn a_full_network_loses_any_message() {
 }
 
 #[test]
-fn a_delivery_that_changes_nothing_makes_no_state() {
+fn an_ignored_message_that_is_not_consumed_makes_no_state() {
     assert_eq!(checked(Toy::<Greeter<true>>::new(3)).unique, 1);
 }
 

@@ -203,7 +203,7 @@ fn is_drawn(trace: &Trace, cycle: &Cycle) {
         "{text}"
     );
     assert!(
-        text.contains("delivery of Write from n1 to n2 (weak): not enabled"),
+        text.contains("delivery of Write(7) from n1 to n2 (weak): not enabled"),
         "{text}"
     );
     let svg = trace.to_svg();

@@ -95,6 +95,7 @@ fn equal_messages_all_arrive() {
                 let first = me.request().is_none() && node == NodeId(1);
                 first.then_some(NodeId(2))
             })
+            .duplicating(0)
             .copies(copies);
         counter.sometimes("both arrive", |state| {
             state.machines().any(|one| one.0 == 2)

@@ -120,7 +120,7 @@ fn log(script: [bool; 2]) -> Scenario<Log> {
 
 #[test]
 fn second_of_two_equal_messages_has_its_own_sending_step() {
-    let scenario = log([true, true]).always("short", |state| {
+    let scenario = log([true, true]).duplicating(0).always("short", |state| {
         state.machines().all(|one| one.log.len() < 2)
     });
     let report = check(scenario, Options::default()).unwrap();

@@ -102,6 +102,9 @@ impl<M: Machine<Config = Group>> Protocol for Toy<M> {
     fn bounds(&self) -> &Bounds {
         &self.bounds
     }
+    fn is_consumed(&self, _: &State<Self>, _: &quorate_model::Envelope<M>) -> bool {
+        false
+    }
     fn clients(&self) -> Self::Clients {
         Client {
             asked: 0,

@@ -69,9 +69,11 @@ fn poll(is_fixed: bool, in_flight: usize) -> Scenario<Poll> {
     Scenario::new("poll", 3, move |me, _| (me, is_fixed))
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             in_flight,
             ..Bounds::default()
         })
+        .losses(0)
         .client([Begin])
         .leads_to(
             ANSWERED,

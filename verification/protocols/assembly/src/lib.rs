@@ -227,7 +227,7 @@ impl Protocol for AssemblyModel {
             let up = running(state);
             up.map(|up| up.machine.traces().next().is_some())
         };
-        let promises = Liveness::default();
+        let promises = Liveness::default().losses(0);
         let promises = match self.limits.insists {
             true => promises.eventually(ACCEPTED, |state: &State<Self>, _| {
                 let mut accepted = state.clients().accepted.iter();

@@ -35,7 +35,9 @@ pub(crate) fn eventual_delivery() -> Liveness<BroadcastModel> {
     // The model never fires the repair timer of a member outside `Limits::repairers`. `assume_held_back` makes the
     // checker include the executions in which such a timer stays armed forever. By default, the checker would skip those
     // executions as incomplete, and could miss a violation.
-    let repairs = Liveness::default().assume_held_back(Pattern::timers_of("Repair"));
+    let repairs = Liveness::default()
+        .losses(0)
+        .assume_held_back(Pattern::timers_of("Repair"));
     repairs.leads_to(
         DELIVERED,
         |state, _: &BroadcastModel| !state.clients().all_delivered(),

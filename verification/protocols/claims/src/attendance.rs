@@ -123,6 +123,7 @@ pub fn scenario() -> Scenario<Attendance> {
     Scenario::<Attendance>::new(NAME, 1, |_, _| ())
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .always(

@@ -203,6 +203,7 @@ pub fn silent_from(silent_ms: u64) -> Scenario<Timeline> {
     Scenario::<Timeline>::new(NAME, 1, |_, _| silent_ms)
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .always(

@@ -159,6 +159,7 @@ pub fn scenario() -> Scenario<Succession> {
     Scenario::<Succession>::new(NAME, 1, |_, _| ())
         .bounds(Bounds {
             crashes: 0,
+            duplications: 0,
             ..Bounds::default()
         })
         .always(

@@ -64,6 +64,7 @@ pub fn scope(scope: Scope) -> Vec<Scenario<Node>> {
             in_flight: 2,
             unsynced: 1,
             crashes,
+            duplications: 0,
             ..Bounds::default()
         })
     };

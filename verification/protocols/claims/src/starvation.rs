@@ -122,6 +122,7 @@ pub fn all() -> Vec<Scenario<Contention>> {
         Scenario::new(name, 1, |_, _| limits)
             .bounds(Bounds {
                 crashes: 0,
+                duplications: 0,
                 ..Bounds::default()
             })
             .always_eventually(

@@ -109,6 +109,7 @@ fn is_unfinished(state: &Found) -> bool {
 /// `assume_held_back` makes the checker include executions in which `CommitModel::fires` disables a timer forever.
 pub(super) fn promises() -> Liveness<CommitModel> {
     Liveness::default()
+        .losses(0)
         .assume_held_back(Pattern::timers())
         .leads_to(DECIDES, |s, _| is_uncertain(s), |s, _| !is_uncertain(s))
         .leads_to(ENDS, |s, _| is_unfinished(s), |s, _| !is_unfinished(s))

@@ -16,6 +16,7 @@ const IDLE: &str = "the outboxes become empty and the retries stop";
 pub(crate) fn properties(limits: &Limits) -> Liveness<OutboxModel> {
     let applications = || Pattern::requests_of(APPLICATION);
     let delivery = Liveness::default()
+        .losses(0)
         .eventually_always(DELIVERED, is_delivered)
         .lossy(Pattern::deliveries())
         .fair(applications(), Fairness::Strong);

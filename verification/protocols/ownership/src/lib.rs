@@ -79,6 +79,7 @@ impl OwnershipModel {
             bounds: Bounds {
                 crashes: 0,
                 own,
+                duplications: 0,
                 ..Bounds::default()
             },
         }

@@ -86,6 +86,7 @@ pub fn configurations<S: Scenario>() -> Vec<ScenarioModel<S>> {
     let bounds = Bounds {
         crashes: 0,
         own: vec![("faults", S::FAULTS.into())],
+        duplications: 0,
         ..Bounds::default()
     };
     let scenario = std::marker::PhantomData;

@@ -108,6 +108,7 @@ pub(crate) fn liveness() -> Liveness<OwnershipModel> {
     };
     let work = || Pattern::requests_of(WORK);
     Liveness::default()
+        .losses(0)
         .eventually_always(CONVERGES, is_done)
         .fair(work(), Fairness::Weak)
         .without(

@@ -438,7 +438,7 @@ impl Protocol for PaxosModel {
     fn liveness(&self) -> Liveness<Self> {
         let waits = |state: &State<Self>| state.clients().clients.iter().any(Client::waits);
         let owes = |state: &State<Self>| unanswered(state).next().is_some();
-        let mut all = Liveness::default();
+        let mut all = Liveness::default().losses(0);
         if self.options.audited && self.options.calm_operations > 0 {
             all = all.leads_to(
                 simulation::WITHOUT_RETRY,

@@ -37,6 +37,7 @@ fn bounds() -> Bounds {
         in_flight: 4,
         unsynced: 1,
         crashes: 0,
+        duplications: 0,
         ..Bounds::default()
     }
 }

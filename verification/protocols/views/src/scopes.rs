@@ -41,6 +41,7 @@ fn bounds() -> Bounds {
         in_flight: 1,
         unsynced: 1,
         crashes: 0,
+        duplications: 0,
         ..Bounds::default()
     }
 }

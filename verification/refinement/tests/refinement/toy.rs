@@ -166,6 +166,7 @@ fn compared<const WRONG: u8>(states: &[(u8, u8, u8)], steps: &[(usize, &str, usi
     let bounds = Bounds {
         crashes: 0,
         unsynced: 1,
+        duplications: 0,
         ..Bounds::default()
     };
     let toy = Toy::<WRONG>(System::new(Arc::new(OneNode(bounds))));

@@ -132,11 +132,11 @@ impl<S: Subject> World<S> {
         Ok(())
     }
 
-    /// Whether every request has reached its machine, and nothing but a timer or a sync can cause another step.
+    /// Whether nothing but a timer or a sync can cause another step.
     fn is_at_rest(&self) -> bool {
         let is_due = |up: &Up<S::Machine>| up.turn_at.is_some() || up.has_work();
         let mut running = self.nodes.iter().filter_map(|node| node.up.as_ref());
-        self.requests_missing == 0 && !running.any(is_due) && !self.queue.has_traffic()
+        !running.any(is_due) && !self.queue.has_traffic()
     }
 
     /// The time after the end of faults within which the run must settle. It is longer if a fault still has an effect then.
@@ -167,7 +167,10 @@ impl<S: Subject> World<S> {
         }
         let since = self.now - self.calm.unwrap_or_default();
         if self.is_at_rest() {
-            self.subject.at_rest(&self.counts)?;
+            self.subject.without_traffic();
+            if self.requests_missing == 0 {
+                self.subject.at_rest(&self.counts)?;
+            }
         }
         match self.subject.settled(View(&self.nodes)) {
             Ok(()) => {

@@ -195,6 +195,7 @@ fn members_that_never_crash_do_not_crash_in_a_search() {
             crashes: 1,
             in_flight: 1,
             unsynced: 1,
+            duplications: 0,
             ..quorate::checking::Bounds::default()
         };
         let idle = ReplicaScenario::new("an idle shop", Shop { apples: 0 });

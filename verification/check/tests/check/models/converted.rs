@@ -164,7 +164,7 @@ fn the_engine_actors_keeps_unlimited_faults() {
 #[test]
 fn a_narrowed_model_says_so_in_its_verdict() {
     let model = converted(voters(&[1], no_majority)).bounds(Bounds {
-        crashes: 1,
+        duplications: 0,
         ..Bounds::default()
     });
     let runs = run(Checks::new("toy").safety(model));

@@ -193,7 +193,7 @@ fn the_verdict_names_runs_that_overfull_links_have_cut_off() {
 }
 
 #[test]
-fn liveness_needs_every_message_unless_losses_are_allowed() {
+fn liveness_loses_a_message_unless_losses_are_excluded() {
     let model = || {
         let model = stream(2, &[0, 1, 3])
             .ordered()
@@ -201,9 +201,9 @@ fn liveness_needs_every_message_unless_losses_are_allowed() {
         let model = model.eventually_always(IN_ORDER, is_sorted);
         model.fair(Pattern::requests(), Fairness::Weak)
     };
-    let runs = run(Checks::new("toy").liveness(model()));
+    let runs = run(Checks::new("toy").liveness(model().losses(0)));
     assert!(passed(&runs), "{}", Table(&runs));
-    let runs = run(Checks::new("toy").liveness(model().losses(1)));
+    let runs = run(Checks::new("toy").liveness(model()));
     assert_eq!(
         finding(&runs, Engine::Liveness, ARRIVES).verdict,
         Verdict::Violated

@@ -66,16 +66,68 @@ fn continuing_beyond_the_bounds_tells_a_stall_from_a_harmless_cut() {
     expect(&check(Server::AnswersOnce), ANSWERED, Undecided);
 }
 
+/// Two nodes raise the round whenever they hear of it. Node 1 wins if its timer fires, which each round restarts.
+fn duel(rounds: Option<u8>) -> Model {
+    let model = model(2, move |toy, config, input, fx| match input {
+        None if config.me == NodeId(2) => fx.send(config.peers[0], Message::Ask),
+        Some(Event::Receive { from, .. }) if toy.phase == 0 => {
+            toy.count = rounds.map_or(toy.count + 1, |rounds| (toy.count + 1) % rounds);
+            fx.send(from, Message::Ask);
+            fx.arm(Timer::Retry, TICKS);
+        }
+        Some(Event::Timeout(_)) => toy.phase = 2,
+        _ => {}
+    });
+    let model = model.ordered_without_losses();
+    let model = model.at_most("rounds", 3, highest_count);
+    model.eventually(ANSWERED, |state| state.machines().any(|toy| toy.phase == 2))
+}
+
 #[test]
-fn never_exceeding_leaves_liveness_undecided_if_the_bound_cuts_off_a_run() {
-    let check = |increment, bound| {
-        let model = retries(Server::AnswersAlways, increment)
-            .with_liveness(|liveness| liveness.continue_beyond_bounds().never_exceeding(bound));
-        run(checks().liveness(model))
+fn a_livelock_that_a_bound_cuts_off_is_undecided() {
+    expect(&run(checks().liveness(duel(Some(3)))), ANSWERED, Violated);
+    let runs = run(checks().liveness(duel(None)));
+    expect_because(&runs, ANSWERED, Undecided, "`rounds: 3` cuts off a run");
+
+    let accepted = duel(None).with_liveness(Liveness::assume_within_bounds);
+    let runs = run(checks().liveness(accepted));
+    expect(&runs, ANSWERED, Holds);
+    assert!(quorate_check::assumptions(&runs).contains("no livelock leaves"));
+}
+
+#[test]
+fn a_livelock_that_clients_drive_beyond_a_bound_is_undecided() {
+    let model = model(1, |toy, _, input, fx| match input {
+        Some(Event::Timeout(_)) => toy.phase = 2,
+        _ => {
+            toy.count += 1;
+            fx.arm(Timer::Retry, TICKS);
+        }
+    });
+    let model = model.client_fn(|_, _| Some(0)).forget(Vec::clear);
+    let model = model.at_most("ballots", 3, highest_count);
+    let model = model.eventually(ANSWERED, |state| state.machines().any(|toy| toy.phase == 2));
+    expect_because(
+        &run(checks().liveness(model)),
+        ANSWERED,
+        Undecided,
+        "`ballots: 3`",
+    );
+}
+
+#[test]
+fn a_bound_that_cuts_off_no_waiting_run_leaves_liveness_decided() {
+    let ticking = |goal: u64| {
+        let model = model(1, |toy, _, input, fx| {
+            toy.count += u8::from(input.is_some());
+            fx.arm(Timer::Tick, TICKS);
+        });
+        let model = model.at_most("ticks", 2, highest_count);
+        model.eventually("counts", move |state| highest_count(state) >= goal)
     };
-    expect(&check(0, "retries"), ANSWERED, Holds);
-    expect_because(&check(1, "retries"), ANSWERED, Undecided, "`retries: 2`");
-    expect_because(&check(1, "retrys"), ANSWERED, Undecided, "`retrys`");
+    let runs = run(checks().liveness(ticking(2)));
+    expect(&runs, "counts", Holds);
+    assert!(runs[0].cuts_off_runs());
 }
 
 #[test]

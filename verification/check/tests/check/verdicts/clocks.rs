@@ -2,10 +2,10 @@
 
 use super::toy::{self, Config, Input, Message, Model, Timer, Toy};
 use super::toy::{checks, counterexamples, expect, expect_because, model, replay, run};
-use quorate_check::{Run, Settings, SimulatedModel, Summary, Table, assumptions, passed};
+use quorate_check::{Run, Settings, SimulatedModel, Table, assumptions, passed};
 use quorate_machine::{Effects, Event, NodeId};
-use quorate_model::Verdict::{Holds, Undecided, Violated};
-use quorate_model::{Pattern, State};
+use quorate_model::State;
+use quorate_model::Verdict::{Holds, Violated};
 use quorate_simulator::fault::{Fault, Kind};
 use quorate_simulator::{self as simulator, Plan, scrambled_seed};
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 const GRANTOR: NodeId = NodeId(1);
 const HOLDER: NodeId = NodeId(2);
 const ONE_HOLDER: &str = "one holder";
-const HINT: &str = "`timer_waits_for`";
+const HINT: &str = "`drifting`";
 
 /// The holder has a lease of 100 ticks from its start, and the grantor takes it over after `wait` ticks.
 fn lease(wait: u32) -> Model {
@@ -32,10 +32,6 @@ fn lease(wait: u32) -> Model {
 
 fn holders(state: &State<Model>) -> usize {
     state.machines().filter(|toy| toy.phase == 1).count()
-}
-
-fn ordered(model: Model) -> Model {
-    model.timer_waits_for(Pattern::timers_of("Retry"), Pattern::timers_of("Tick"))
 }
 
 fn reason(runs: &[Run], property: &str) -> String {
@@ -63,96 +59,102 @@ fn a_counterexample_says_that_it_needs_a_timer_to_overtake_another() {
     assert_eq!(reason(&runs, "free"), "");
 }
 
-#[test]
-fn a_timer_that_waits_makes_the_lease_pass_in_every_search() {
-    let by_node = || lease(110).timer_waits_for(Pattern::timers().at(GRANTOR), Pattern::timers());
-    let runs = run(checks().safety(by_node()));
-    expect(&runs, ONE_HOLDER, Holds);
-    assert!(assumptions(&runs).contains("timers at n1 wait for timers"));
-
-    let own = || checks().safety(ordered(lease(110)));
-    for runs in [own(), own().in_actor_model()].map(run) {
-        expect(&runs, ONE_HOLDER, Holds);
-        assert!(assumptions(&runs).contains("Retry timers wait for Tick timers"));
-    }
-    let file = &counterexamples(&run(checks().safety(lease(110))))[0];
-    assert!(replay(own(), file).passed());
-}
-
-#[test]
-fn a_timer_that_waits_is_an_assumption_of_a_liveness_search() {
-    // There is a moment between the end of the lease and the takeover only if the timers fire in order.
-    let step = |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match input {
-        None if config.me == HOLDER => fx.arm(Timer::Tick, 100..=100),
-        None => fx.arm(Timer::Retry, 110..=110),
-        Some(_) => toy.phase = 1,
-    };
-    let is_gap = |state: &State<Model>| state.machines().map(|toy| toy.phase).eq([0, 1]);
-    let make = || model(2, step).eventually("gap", is_gap);
-    expect_because(&run(checks().liveness(make())), "gap", Violated, HINT);
-    let runs = run(checks().liveness(ordered(make())));
-    expect(&runs, "gap", Holds);
-    assert!(!runs[0].cuts_off_runs());
-    assert!(assumptions(&runs).contains("Retry timers wait for Tick timers"));
-}
-
-#[test]
-fn a_timer_that_waits_for_ever_leaves_the_properties_undecided() {
-    let step = |_: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match input {
-        None if config.me == GRANTOR => fx.arm(Timer::Retry, 110..=110),
-        None | Some(Event::Timeout(Timer::Tick)) => {
+/// The holder asks for a lease of 100 ticks, and the grantor takes it over `wait` ticks after the request. The holder works
+/// for a command, in a timer of zero ticks. Each outputs its id.
+fn requested_lease(wait: u32) -> Model {
+    let step = move |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match (
+        config.me, input,
+    ) {
+        (HOLDER, None) => {
+            toy.phase = 1;
+            fx.arm(Timer::Tick, 100..=100);
             fx.send(GRANTOR, Message::Ask);
+        }
+        (HOLDER, Some(Event::Timeout(Timer::Tick))) => toy.phase = 0,
+        (HOLDER, Some(Event::Command(_))) => fx.arm(Timer::Retry, 0..=0),
+        (HOLDER, Some(Event::Timeout(Timer::Retry))) if toy.phase == 1 => fx.output(2),
+        (GRANTOR, Some(Event::Receive { .. })) => fx.arm(Timer::Retry, wait..=wait),
+        (GRANTOR, Some(Event::Timeout(_))) => fx.output(1),
+        _ => {}
+    };
+    model(2, step).client([0]).always(ONE_HOLDER, |state| {
+        state
+            .clients()
+            .outputs()
+            .is_sorted_by(|one, next| one >= next)
+    })
+}
+
+#[test]
+fn a_search_decides_a_lease_by_its_durations() {
+    let searched = |wait, drift| checks().safety(requested_lease(wait).drifting(drift));
+    let text = reason(&run(searched(122, 10)), ONE_HOLDER);
+    assert!(
+        text.contains("the drift of the clocks, or a pause"),
+        "{text}"
+    );
+    let runs = run(searched(123, 10));
+    expect(&runs, ONE_HOLDER, Holds);
+    let assumed = assumptions(&runs);
+    assert!(
+        assumed.contains("drift by at most 10 %") && !assumed.contains("ignore"),
+        "{assumed}"
+    );
+    expect(&run(searched(123, 11)), ONE_HOLDER, Violated);
+    expect(&run(searched(1, 0)), ONE_HOLDER, Violated);
+
+    let file = &counterexamples(&run(searched(122, 10)))[0];
+    assert!(!replay(searched(122, 10), file).passed());
+    assert!(replay(searched(123, 10), file).passed());
+}
+
+#[test]
+fn a_search_lets_a_node_pause_beyond_its_lease() {
+    let model = requested_lease(200)
+        .drifting(0)
+        .always("believes", |state| {
+            holders(state) == 0 || state.clients().outputs().all(|node| *node != 1)
+        });
+    expect(&run(checks().safety(model)), "believes", Violated);
+}
+
+#[test]
+fn an_omitted_timer_does_not_hold_back_a_longer_one() {
+    let model = model(1, |toy, _, input, fx| match input {
+        None => {
+            fx.arm(Timer::Tick, 10..=10);
+            fx.arm(Timer::Retry, 100..=100);
+        }
+        Some(Event::Timeout(Timer::Tick)) => toy.count = 2,
+        Some(_) => toy.phase = 1,
+    });
+    let model = model
+        .at_most("count", 1, toy::highest_count)
+        .omit("timer Tick");
+    let model = model
+        .drifting(0)
+        .always("idle", |state| holders(state) == 0);
+    expect(&run(checks().safety(model)), "idle", Violated);
+}
+
+#[test]
+fn the_timers_of_a_node_fire_in_their_order_in_a_liveness_search() {
+    // There is a moment between the two timers only if the shorter one fires first.
+    let step = |toy: &mut Toy, _: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+        None => {
+            fx.arm(Timer::Retry, 101..=101);
             fx.arm(Timer::Tick, 100..=100);
         }
-        Some(_) => {}
+        Some(Event::Timeout(Timer::Tick)) => toy.phase = 1,
+        Some(_) => toy.count = 1,
     };
-    let runs = run(checks().safety(ordered(model(2, step)).always("any", |_| true)));
-    expect_because(&runs, "any", Undecided, "holds back every `timer Retry`");
-}
-
-#[test]
-fn a_misspelt_timer_leaves_the_properties_undecided() {
-    for (timers, others, wrong) in [("Rerty", "Tick", "Rerty"), ("Retry", "Tock", "Tock")] {
-        let make = || {
-            let model = model(1, |toy, _, input, fx| match input {
-                None => [Timer::Retry, Timer::Tick]
-                    .into_iter()
-                    .for_each(|timer| fx.arm(timer, 1..=1)),
-                Some(_) => toy.phase = 1,
-            });
-            model.timer_waits_for(Pattern::timers_of(timers), Pattern::timers_of(others))
-        };
-        let reason = format!("names `timer {wrong}`, which no run arms");
-        let runs = run(checks().safety(make().always("any", |_| true)));
-        expect_because(&runs, "any", Undecided, &reason);
-        let runs = run(checks().liveness(make().eventually("fires", |state| holders(state) == 1)));
-        expect_because(&runs, "fires", Undecided, &reason);
-    }
-    let omitting = ordered(lease(110)).omit("timer Other");
-    let omitting =
-        omitting.timer_waits_for(Pattern::timers_of("Retry"), Pattern::timers_of("Other"));
-    expect(&run(checks().safety(omitting)), ONE_HOLDER, Holds);
-}
-
-#[test]
-fn a_lasso_names_the_timer_that_waits() {
-    let step = |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match input {
-        _ if config.me == HOLDER => fx.arm(Timer::Tick, 100..=100),
-        None => fx.arm(Timer::Retry, 110..=110),
-        Some(_) => toy.phase = 1,
-    };
-    let model = ordered(model(2, step)).eventually("takeover", |state| holders(state) == 1);
-    let runs = run(checks().liveness(model));
-    expect(&runs, "takeover", Violated);
-    let text = Summary(&runs).to_string();
-    let line = "timer Retry of n1 waits for Tick timers (`timer_waits_for`)";
-    assert!(text.contains(line), "{text}");
-}
-
-#[test]
-#[should_panic(expected = "`timer_waits_for` takes patterns of timers, not `syncs`")]
-fn a_timer_waits_only_for_timers() {
-    let _ = lease(110).timer_waits_for(Pattern::timers(), Pattern::syncs());
+    let is_gap =
+        |state: &State<Model>| state.machines().all(|toy| (toy.phase, toy.count) == (1, 0));
+    let make = || model(1, step).eventually("gap", is_gap);
+    expect_because(&run(checks().liveness(make())), "gap", Violated, HINT);
+    let runs = run(checks().liveness(make().drifting(50)));
+    expect(&runs, "gap", Holds);
+    assert!(!runs[0].cuts_off_runs());
 }
 
 fn simulate(make: impl Fn() -> SimulatedModel<Model> + Send + Sync + 'static) -> Vec<Run> {

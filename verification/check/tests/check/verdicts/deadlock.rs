@@ -100,7 +100,6 @@ fn the_actor_model_decides_deadlock_without_losses_only_on_the_unordered_network
     assert_eq!(
         assumptions(&runs),
         "assumed for safety: no node crashes (`crashes`)\n\
-         assumed for safety: no message is duplicated (`duplications`)\n\
          assumed for safety: a node's messages to itself arrive at once\n"
     );
     expect(&on(Design::IgnoresWhileWaiting, &[]), property, Violated);
@@ -166,9 +165,8 @@ fn only_the_shared_assumptions_of_properties_that_hold_are_named() {
     let expected = [
         "at most 1 message is lost (`losses`)",
         "no node crashes (`crashes`)",
-        "no message is duplicated (`duplications`)",
         "scheduling is fair (`fair`)",
-        "timers ignore their durations (`timer_waits_for`)",
+        "timers ignore their durations (`drifting`)",
         "more in some configurations (--tables)",
     ];
     let expected = expected.map(|text| format!("assumed for liveness: {text}\n"));

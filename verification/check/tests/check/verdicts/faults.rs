@@ -375,7 +375,7 @@ impl quorate_machine::Machine for Idle {
 fn a_search_names_its_assumptions_only_where_they_apply() {
     let own = "a node's messages to itself arrive at once";
     let disks = "no disk is lost or damaged (`losing_disks`, `damaging_records`)";
-    let timers = "timers ignore their durations (`timer_waits_for`)";
+    let timers = "timers ignore their durations (`drifting`)";
     let queues = "few messages and writes wait at a time (--bound)";
     let plain = assumptions(&run(checks().safety(counters(1))));
     let stable = || first_runs().never_crashing([NODES[0]]);

@@ -79,7 +79,8 @@ fn an_answer_belongs_to_a_request_to_its_own_node() {
         Some(Event::Receive { .. }) => fx.output(WRITTEN),
         _ => {}
     };
-    let model = model(2, step).client_fn(at(1, &[1, READ, READ]));
+    let model = model(2, step).duplicating(0);
+    let model = model.client_fn(at(1, &[1, READ, READ]));
     let runs = judged(model.client_fn(at(2, &[2])), History::clone, answers);
     expect(&runs, LINEARIZABLE, Holds);
 }

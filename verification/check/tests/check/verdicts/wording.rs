@@ -70,7 +70,7 @@ assumed for liveness: no message is lost (`losses`)
 assumed for 1 of 2 simulations: the sun shines
 assumed for safety: no message is duplicated (`duplications`)
 assumed for liveness and simulation: every crashed node restarts (`staying_down`)
-assumed for safety and liveness: timers ignore their durations (`timer_waits_for`)
+assumed for safety and liveness: timers ignore their durations (`drifting`)
 ";
     assert_eq!(assumptions(&runs), expected);
 }

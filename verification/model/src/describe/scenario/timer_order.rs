@@ -59,7 +59,7 @@ impl<T: Copy + Eq + Hash> TimerOrder<T> {
         }
     }
 
-    /// Follows a turn. `is_postponed` returns whether a timer of its node may wait for slow disks.
+    /// Follows a turn. `is_postponed` returns whether a timer of its node may fire later than its ticks say.
     pub(super) fn follow<M: Machine<Timer = T>>(
         &mut self,
         turn: &TimerTurn<'_, M>,

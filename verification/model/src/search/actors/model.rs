@@ -133,6 +133,7 @@ impl<P: Protocol> Stepper<P> for Actors<P> {
             (Some(tally), Some(node)) => {
                 let local = |view: &State<P>| (view.nodes[node].clone(), view.clients.clone());
                 tally.shape(&Shape::outline(&TurnOutcome::<P> {
+                    restarted: Vec::new(),
                     action: action.clone(),
                     node,
                     shape: ShapeId::default(),

@@ -44,6 +44,7 @@ fn histories(
         bounds: Bounds {
             crashes: 0,
             own,
+            duplications: 0,
             ..Bounds::default()
         },
     }

@@ -191,7 +191,7 @@ pub(super) const IDLE: Progress = Progress {
 
 pub(super) fn liveness(properties: &[Progress]) -> Liveness<ServiceModel> {
     let properties = properties.iter();
-    properties.fold(Liveness::default(), |liveness, progress| {
+    properties.fold(Liveness::default().losses(0), |liveness, progress| {
         let is_pending = progress.is_pending;
         let is_over = move |state: &Found, model: &ServiceModel| !is_pending(state, model);
         liveness.leads_to(progress.name, is_pending, is_over)

@@ -5,6 +5,7 @@ use super::properties::View;
 use crate::verdicts::toy::{Config, Message, Model, Timer, Toy};
 use quorate_machine::{Effects, Environment, Event, Host, NodeId, Ticks};
 use quorate_model::{Fairness, Protocol};
+use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 /// A node fails if it handles more events than this before it comes to rest.
@@ -79,6 +80,8 @@ pub(super) enum Network {
 pub(super) struct Graph {
     pub(super) views: Vec<View>,
     pub(super) edges: Vec<Vec<Edge>>,
+    /// For each state, the timers that a step arms again, each with the state after that step.
+    pub(super) restarts: Vec<Vec<(Class, usize)>>,
     pub(super) beyond: Vec<View>,
     /// Whether a node can send itself messages for ever.
     pub(super) has_failure: bool,
@@ -91,6 +94,7 @@ impl Graph {
             design,
             network,
             model: design.model(),
+            restarted: RefCell::default(),
         };
         let mut worlds = vec![rules.initial()];
         if rules.cut(&worlds[0]).is_some() {
@@ -99,12 +103,10 @@ impl Graph {
         let mut numbers = HashMap::from([(worlds[0].clone(), 0)]);
         let mut graph = Graph::default();
         while let Some(world) = worlds.get(graph.views.len()).cloned() {
-            let mut edges = Vec::new();
+            let (mut edges, mut restarts) = (Vec::new(), Vec::new());
             for step in rules.steps(&world) {
                 let next = rules.take(&world, step);
-                if next == world {
-                    continue;
-                }
+                let (restarted, is_stuttering) = (rules.restarted.take(), next == world);
                 let target = if rules.is_held_back(&world, step) {
                     Target::BeyondGeneral
                 } else if let Some(target) = rules.cut(&next) {
@@ -116,11 +118,15 @@ impl Graph {
                         worlds.len() - 1
                     }))
                 };
-                edges.push(rules.edge(step, target));
+                if let Target::Inside(next) = target {
+                    restarts.extend(restarted.into_iter().map(|class| (class, next)));
+                }
+                edges.extend((!is_stuttering).then(|| rules.edge(step, target)));
             }
             graph.has_failure |= world.has_failed;
             graph.views.push(world.view());
             graph.edges.push(edges);
+            graph.restarts.push(restarts);
             if worlds.len() > states_max {
                 return None;
             }
@@ -140,6 +146,8 @@ struct Rules<'a> {
     network: Network,
     /// Only the configurations of the nodes are read.
     model: Model,
+    /// The timers that the latest step has armed again or disarmed.
+    restarted: RefCell<Vec<Class>>,
 }
 
 impl Rules<'_> {
@@ -232,6 +240,7 @@ impl Rules<'_> {
 
     fn take(&self, before: &World, step: Step) -> World {
         let mut world = before.clone();
+        self.restarted.take();
         let receive = |(from, to, message)| (to, Some(Event::Receive { from, message }));
         let (id, event) = match step {
             Step::Request(id) => {
@@ -268,6 +277,7 @@ impl Rules<'_> {
             world: &mut world,
             id,
             copies: self.design.copies,
+            restarted: &self.restarted,
         };
         if !turn.play(self.model.config(id), event) {
             world = before.clone();
@@ -315,6 +325,7 @@ struct Turn<'a> {
     world: &'a mut World,
     id: NodeId,
     copies: usize,
+    restarted: &'a RefCell<Vec<Class>>,
 }
 
 impl Turn<'_> {
@@ -350,11 +361,15 @@ impl Turn<'_> {
 
 impl Environment<Toy> for Turn<'_> {
     fn arm(&mut self, timer: Timer, _: Ticks) {
+        self.disarm(timer);
         self.node().timers.insert(timer);
     }
 
     fn disarm(&mut self, timer: Timer) {
-        self.node().timers.remove(&timer);
+        if self.node().timers.remove(&timer) {
+            let class = Class(Step::Timeout(self.id, timer));
+            self.restarted.borrow_mut().push(class);
+        }
     }
 
     fn write(&mut self, records: impl ExactSizeIterator<Item = u8>) {

@@ -92,11 +92,17 @@ impl<'a> Temporal<'a> {
         let taken: BTreeSet<Class> = edges().filter(stays).map(|edge| edge.class).collect();
         let is_enabled =
             |class, at: usize| self.graph.edges[at].iter().any(|one| one.class == class);
+        let is_restarted = |class| {
+            let mut restarts = component.iter().flat_map(|at| &self.graph.restarts[*at]);
+            restarts.any(|(other, to)| *other == class && component.contains(to))
+        };
         for edge in edges().filter(|edge| !taken.contains(&edge.class)) {
             let disabled = || component.iter().filter(|at| !is_enabled(edge.class, **at));
             match edge.fairness {
                 Fairness::Strong => return self.has_fair_cycle(disabled().copied().collect()),
-                Fairness::Weak if disabled().next().is_none() => return false,
+                Fairness::Weak if disabled().next().is_none() && !is_restarted(edge.class) => {
+                    return false;
+                }
                 _ => {}
             }
         }
