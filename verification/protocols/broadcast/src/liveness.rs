@@ -35,8 +35,10 @@ pub(crate) fn eventual_delivery() -> Liveness<BroadcastModel> {
     // The model never fires the repair timer of a member outside `Limits::repairers`. `assume_held_back` makes the
     // checker include the executions in which such a timer stays armed forever. By default, the checker would skip those
     // executions as incomplete, and could miss a violation.
+    // Repairs that repeat before a sync exceed the bound on waiting promises, which counts no progress.
     let repairs = Liveness::default()
         .losses(0)
+        .assume_within_bounds()
         .assume_held_back(Pattern::timers_of("Repair"));
     repairs.leads_to(
         DELIVERED,

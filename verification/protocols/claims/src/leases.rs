@@ -110,8 +110,8 @@ impl Timeline {
         };
     }
 
-    /// Arms the timers of the actions that can have an effect. Any other would cost the search a step that changes nothing.
-    fn arm(&self, silent_ms: u64, fx: &mut Effects<Self>) {
+    /// The actions that can have an effect. Any other would cost the search a step that changes nothing.
+    fn possible(&self, silent_ms: u64) -> Vec<Action> {
         let [first, second] = &self.leaders;
         let actions = [
             (Action::Tick, true),
@@ -126,11 +126,18 @@ impl Timeline {
                 self.keep_alive.is_some() || self.now_ms < silent_ms,
             ),
         ];
-        for (action, is_possible) in actions {
-            match is_possible {
-                true => fx.arm(action, 1..=1),
-                false => fx.disarm(action),
-            }
+        let possible = actions.into_iter().filter(|(_, is_possible)| *is_possible);
+        possible.map(|(action, _)| action).collect()
+    }
+
+    /// Gives each possible action a timer. It leaves the `armed` ones alone, because a restarted timer need not fire.
+    fn arm(&self, armed: &[Action], silent_ms: u64, fx: &mut Effects<Self>) {
+        let possible = self.possible(silent_ms);
+        for action in armed.iter().filter(|action| !possible.contains(action)) {
+            fx.disarm(*action);
+        }
+        for action in possible.iter().filter(|action| !armed.contains(action)) {
+            fx.arm(*action, 1..=1);
         }
     }
 
@@ -160,7 +167,7 @@ impl Machine for Timeline {
             ..Timeline::default()
         };
         timeline.log(&Command::Open { ttl_ms: TTL_MS });
-        timeline.arm(silent_ms, fx);
+        timeline.arm(&[], silent_ms, fx);
         timeline
     }
 
@@ -168,6 +175,8 @@ impl Machine for Timeline {
         let Event::Timeout(action) = event else {
             return;
         };
+        let mut armed = self.possible(silent_ms);
+        armed.retain(|other| *other != action);
         match action {
             Action::Tick if self.waits_for_time(silent_ms) => self.now_ms += TICK_MS,
             Action::Tick => {}
@@ -185,7 +194,7 @@ impl Machine for Timeline {
             }
             Action::KeepAlive => self.keep_alive(silent_ms),
         }
-        self.arm(silent_ms, fx);
+        self.arm(&armed, silent_ms, fx);
     }
 
     fn backed(_: NodeId, (): &(), (): &()) -> bool {

@@ -119,7 +119,7 @@ pub fn liveness_scenarios(scope: Scope) -> Vec<Scenario<Node>> {
 pub(crate) fn scenario(name: &str, system: &System) -> Scenario<Node> {
     let nodes = RESOURCE.0 + system.tasks.len() as u32;
     let scenario = Scenario::new(name, nodes, |id, _| (id, system.clone()));
-    let scenario = properties::of(system, scenario.promises(4).copies(1));
+    let scenario = properties::of(system, scenario.promises(4).copies(1).losses(0));
     if system.crashes {
         return scenario;
     }

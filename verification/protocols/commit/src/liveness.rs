@@ -107,9 +107,11 @@ fn is_unfinished(state: &Found) -> bool {
 /// Returns the liveness properties that hold if every crashed node restarts.
 ///
 /// `assume_held_back` makes the checker include executions in which `CommitModel::fires` disables a timer forever.
+/// Retries that repeat before a sync exceed the bound on waiting promises, which counts no progress.
 pub(super) fn promises() -> Liveness<CommitModel> {
     Liveness::default()
         .losses(0)
+        .assume_within_bounds()
         .assume_held_back(Pattern::timers())
         .leads_to(DECIDES, |s, _| is_uncertain(s), |s, _| !is_uncertain(s))
         .leads_to(ENDS, |s, _| is_unfinished(s), |s, _| !is_unfinished(s))

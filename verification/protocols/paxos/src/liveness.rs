@@ -374,10 +374,12 @@ impl Protocol for PaxosLiveness {
             |state: &State<Self>, _: &Self| state.clients().0.contains(&Asking::Asked),
             |state: &State<Self>, model: &Self| model.all_answered(state),
         );
-        if let Some(untimely) = self.limits.untimely {
-            let described = "proposers time out only when nothing is in flight";
-            liveness = liveness.timely(described, untimely, |moment| moment.is_quiet());
-        }
+        let described = "proposers time out only when nothing is in flight";
+        liveness = match self.limits.untimely {
+            Some(untimely) => liveness.timely(described, untimely, |moment| moment.is_quiet()),
+            // Timers that fire at any moment fill the queue of promises that wait for the disk.
+            None => liveness.assume_within_bounds(),
+        };
         let recoveries = Pattern::recoveries();
         match &self.missing {
             Missing::Nothing(without) => without.iter().fold(liveness, |liveness, (what, whom)| {

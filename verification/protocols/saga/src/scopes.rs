@@ -63,6 +63,7 @@ pub(crate) fn saga(
         },
     };
     let scenario = Scenario::<Node>::new(name, steps + 1, role)
+        .losses(0)
         .bounds(bounds)
         .always_because(
             "all steps have an effect in the end, or none has",

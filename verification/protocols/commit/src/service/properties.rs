@@ -191,7 +191,9 @@ pub(super) const IDLE: Progress = Progress {
 
 pub(super) fn liveness(properties: &[Progress]) -> Liveness<ServiceModel> {
     let properties = properties.iter();
-    properties.fold(Liveness::default().losses(0), |liveness, progress| {
+    // The model's own bounds limit faults and queues.
+    let assumed = Liveness::default().losses(0).assume_within_bounds();
+    properties.fold(assumed, |liveness, progress| {
         let is_pending = progress.is_pending;
         let is_over = move |state: &Found, model: &ServiceModel| !is_pending(state, model);
         liveness.leads_to(progress.name, is_pending, is_over)
