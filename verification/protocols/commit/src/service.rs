@@ -29,7 +29,7 @@ use plan::Plan;
 use quorate_commit::{self as commit, Mode, Timer, external};
 use quorate_machine::{Machine, NodeId};
 use quorate_model::liveness::is_quiet;
-use quorate_model::{Bounds, Envelope, Liveness, Property, Protocol, Request, State, Up};
+use quorate_model::{Bounds, Liveness, Property, Protocol, Request, State, Up};
 use quorate_views::{self as views, View, Views};
 use world::World;
 

@@ -30,7 +30,7 @@ pub use scopes::{liveness, scope};
 use history::Loss;
 use quorate_gossip::{Command, Config, Gossip, Operation, Output, Timer, Token};
 use quorate_machine::NodeId;
-use quorate_model::{Bound, Bounds, Envelope, Liveness, Property, Protocol, Request, State, Up};
+use quorate_model::{Bound, Bounds, Liveness, Property, Protocol, Request, State, Up};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The number of distinct disks that a node can have in a simulated run.
