@@ -112,6 +112,17 @@ async fn members_without_their_volumes_serve_nobody_and_a_failed_init_has_no_eff
     for id in cluster.ids() {
         cluster.kill(id);
         move_data(&cluster.data(id), &volume(id));
+        // A backup job that finds the empty mount point must not leave files that pass for a member's data.
+        fs::create_dir_all(cluster.data(id)).unwrap();
+        let (file, config) = (dir.join("backup"), cluster.config(id));
+        let save = format!(
+            "backup save {} --config {}",
+            file.display(),
+            config.display()
+        );
+        let (_, said) = run(&endpoints, &save).await;
+        assert!(said.contains("has no records"), "{said}");
+        assert_eq!(fs::read_dir(cluster.data(id)).unwrap().count(), 0);
     }
     [1, 2].into_iter().for_each(|id| cluster.start_member(id));
     for (option, reason) in [("", "for member 3"), (" --without 4", "no member 4")] {

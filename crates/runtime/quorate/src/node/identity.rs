@@ -111,6 +111,16 @@ pub(super) fn recorded_in(dir: &Path) -> Option<Identity> {
     Some(identity)
 }
 
+/// Whether a member of some cluster has used `dir`. A directory of release 0.1, or a damaged one, has a log without an identity.
+pub(super) fn has_belonged_to_cluster(dir: &Path) -> bool {
+    match recorded_in(dir) {
+        Some(identity) => !matches!(identity.stage, Stage::Fresh),
+        None => [LOG_FILE, "segments"]
+            .iter()
+            .any(|name| dir.join(name).exists()),
+    }
+}
+
 /// The seconds since 1970 at which the operator last accepted `dir` for a real recovery, or 0.
 pub(super) fn recovered_s(dir: &Path) -> u64 {
     let parsed = read(dir)

@@ -38,6 +38,13 @@ pub(crate) struct Replayed<S> {
 }
 
 impl StoppedMember {
+    /// Whether `data` can have a cluster's records. Ask this before [`StoppedMember::open`], which would create a log in an empty
+    /// directory, such as the mount point of a missing volume. A member takes that log for earlier data, and founds a cluster.
+    #[doc(hidden)]
+    pub fn has_data(data: &Path) -> bool {
+        identity::has_belonged_to_cluster(data)
+    }
+
     /// Opens and locks the directory `data`. A damaged log is salvaged, as at a start.
     ///
     /// # Errors

@@ -209,7 +209,7 @@ impl<'s> Source<'s> {
                     survey,
                 })
             }
-            Source::Directory(data, groups) if data.is_dir() => {
+            Source::Directory(data, groups) if StoppedMember::has_data(data) => {
                 let stopped = StoppedMember::open(data).map_err(SalvageError::from);
                 Ok(Opened::Directory(stopped?, data, groups))
             }

@@ -79,7 +79,7 @@ where
     ///
     /// See [`SalvageError`].
     pub fn salvage(data: &Path, group: GroupId, genesis: S) -> Result<(S, Index), SalvageError> {
-        if !data.is_dir() {
+        if !StoppedMember::has_data(data) {
             let data = data.to_owned();
             return Err(SalvageError::Nothing { data, group });
         }

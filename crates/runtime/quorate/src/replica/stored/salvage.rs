@@ -91,6 +91,9 @@ impl Salvage {
         backup: impl AsRef<Path>,
     ) -> Result<Salvaged, SalvageError> {
         let (data, group) = (self.data.clone(), self.group);
+        if data.is_dir() && !StoppedMember::has_data(&data) {
+            return Err(SalvageError::Nothing { data, group });
+        }
         let member = StoppedMember::open(&data)?;
         let (stored, expected) = (member.protocol(group)?, bound_name(M::NAME));
         if stored != expected {
