@@ -91,6 +91,8 @@ async fn a_recovery_is_rehearsed_beside_the_running_original() {
     put(&copy, "rehearsed").await;
     copy.kill(3);
     succeeds(&copy.endpoints(), "member remove 3 --force").await;
+    // Member 2 may be the leader, and at first the only one that knows that the removal is committed.
+    sleep(NOTICED_AFTER).await;
     copy.kill(2);
     fs::remove_dir_all(copy.data(2)).unwrap();
     let restored = copy.restore(2);
