@@ -23,6 +23,14 @@ impl<P: Protocol> System<P> {
         let mut kept = actions(&path);
         kept.retain(|action| !matches!(action, Action::Lose(_)));
         path = self.deciding(slot, &path[0].0, kept).unwrap_or(path);
+        // A duplicate takes no more steps than a delivery, so the search finds one just as soon.
+        for at in 0..path.len() {
+            if let Some((_, Some(Action::Duplicate(message)))) = path.get(at) {
+                let mut plain = actions(&path);
+                plain[at] = Action::Deliver(message.clone());
+                path = self.deciding(slot, &path[0].0, plain).unwrap_or(path);
+            }
+        }
         let mut at = path.len() - 1;
         while at > 0 {
             at -= 1;

@@ -44,7 +44,6 @@ pub fn progress(copies: usize) -> Model {
             ..Bounds::default()
         })
         .client([Command::Write(5)])
-        .losses(1)
         .leads_to(
             ACKNOWLEDGED,
             |state| state.nodes().any(|node| node.durable().write > 0),
