@@ -33,6 +33,7 @@ impl Machine for Echo {
 pub(crate) fn echo(name: &str) -> Scenario<Echo> {
     let bounds = Bounds {
         crashes: 0,
+        duplications: 0,
         ..Bounds::default()
     };
     Scenario::new(name, 1, |_, _| ()).bounds(bounds).client([7])

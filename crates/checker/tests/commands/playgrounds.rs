@@ -137,12 +137,17 @@ fn a_request_is_answered_without_a_fault_on_both_pages() {
         assert!(steps.len() > 1, "{protocol}");
         let (mut path, mut state) = ("/.states/0".to_owned(), Value::Null);
         for taken in 1..=steps.len() {
-            let step = ours.by("/state", title, &steps[..taken])["details"][0].clone();
+            let details = ours.by("/state", title, &steps[..taken])["details"].clone();
+            let step = details[0].clone();
             let next: Vec<Value> = serde_json::from_str(&theirs.ask("GET", &path, "").1).unwrap();
             let actions = Vec::from_iter(next.iter().map(|one| one["action"].to_string()));
             let same = next
                 .iter()
                 .find(|one| one["action"] == step && one["state"].is_string());
+            // stateright has no step for a message that its receiver ignores.
+            if same.is_none() && details[1] == "no effect" {
+                continue;
+            }
             let same = same.unwrap_or_else(|| panic!("{protocol}: no {step} in {actions:?}"));
             path += &format!("/{}", same["actionIndex"]);
             state = same["outcome"].clone();

@@ -183,7 +183,7 @@ fn with_real_clocks(model: &Model) -> Histories {
 fn a_search_with_drift_has_every_history_of_real_clocks() {
     let seeds = std::env::var("QUORATE_VERDICT_SEEDS").map_or(1, |it| it.parse().unwrap());
     let (mut narrower, mut sensitive) = (0, 0);
-    for seed in 0..6 * seeds {
+    for seed in 0..12 * seeds {
         let real = with_real_clocks(&random_model(seed));
         let timed = searched(random_model(seed).drifting(DRIFT));
         let missing = Vec::from_iter(real.difference(&timed));
