@@ -35,6 +35,7 @@ mod reserved;
 mod restart;
 mod running;
 mod second_cluster;
+mod shutdown;
 mod side_channels;
 mod space;
 mod stopped;
@@ -88,15 +89,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedRwLockReadGuard, oneshot, watch};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
 use tonic::service::Routes;
 
 /// How long requests that wait may hold up the end of a node. A majority that is there answers in milliseconds.
 pub(crate) const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How long a shutdown waits for a group whose write needs space on a full disk.
-const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One member of a cluster: its data directory and its connections, which all its groups share.
 ///
@@ -758,47 +754,5 @@ impl Node {
     /// If the disk has failed, or has had no space for those writes for five seconds.
     pub async fn shutdown(self) -> Result<(), StorageError> {
         self.stop_all().await
-    }
-
-    fn stop_all(self) -> Boxed<'static, Result<(), StorageError>> {
-        Box::pin(async move {
-            self.0.lifecycle.end().await;
-            self.stop_answering();
-            let (finishes, stops, peers) = {
-                let mut groups = self.0.groups.lock();
-                groups.stopped = true;
-                groups.settles.clear();
-                groups.unlinks.clear();
-                let finishes = std::mem::take(&mut groups.finishes);
-                let stops = std::mem::take(&mut groups.stops);
-                (finishes, stops, groups.peers.take())
-            };
-            let finishes: JoinSet<()> = finishes.iter().map(|(_, finish)| finish()).collect();
-            // An error means that a majority is away: nobody knows what becomes of the rest.
-            let _ = timeout(FINISH_TIMEOUT, finishes.join_all()).await;
-            let stops = stops.into_values().map(|stop| task::spawn(stop()));
-            for mut stopped in stops.collect::<Vec<_>>() {
-                // A machine's panic was reported where it happened.
-                if timeout(SPACE_TIMEOUT, &mut stopped).await.is_err() {
-                    self.0.log.stop_waiting_for_space();
-                    let _ = stopped.await;
-                }
-            }
-            self.0.transport.shutdown();
-            if let Some(Peers { stop, server }) = peers {
-                drop(stop);
-                let _ = server.await;
-            }
-            let (log, transport) = (self.0.log.clone(), self.0.transport.clone());
-            // Both wait for the disk.
-            let closed = task::spawn_blocking(move || {
-                transport.release_identity();
-                log.close()
-            })
-            .await;
-            self.tasks().stop().await;
-            closed.unwrap_or(Ok(()))?;
-            self.0.failure.error().map_or(Ok(()), Err)
-        })
     }
 }

@@ -12,7 +12,7 @@ pub use self::summary::Summary;
 use self::timer_order::TimerOrder;
 use crate::system::BUSY;
 use crate::system::damage::{DAMAGED_RECORDS, Repairs};
-use crate::system::liveness::Class;
+use crate::system::liveness::digest;
 use crate::system::protocol::{LOST_DISKS, SCRIPTS, TimerTurn};
 use crate::{Bounds, Fairness, Liveness, Pattern, Property, Protocol};
 use crate::{Request, State, Symmetry, Up};
@@ -613,20 +613,7 @@ impl<M: Machine> Protocol for Scenario<M> {
 
     fn follow_timers(&self, clients: &mut History<M>, turn: &TimerTurn<'_, M>) {
         let drift_percent = self.faults.drift_percent.unwrap_or_default();
-        let is_postponed = |timer| {
-            // A timer that the model leaves out must not hold back the others.
-            let class = Class::of_timer(turn.node, &timer);
-            let mut omitted = self
-                .omitted
-                .iter()
-                .filter_map(|step| step.strip_prefix("timer "));
-            if omitted.any(|kind| Pattern::timers_of(kind).matches(&class)) {
-                return true;
-            }
-            let mut delayed = self.nodes.chunks(1).chain([&self.nodes[..]]);
-            let config = self.config(turn.node);
-            (turn.after).is_some_and(|up| delayed.any(|it| up.machine.waits_for(config, timer, it)))
-        };
+        let is_postponed = |timer| self.is_postponed(turn, timer);
         clients.timers.follow(turn, drift_percent, &is_postponed);
     }
 
@@ -780,7 +767,7 @@ impl<M: Machine> Protocol for Scenario<M> {
         if let Some(same) = liveness.same.as_mut().filter(|_| self.orders_timers()) {
             let own = Arc::clone(&same.digest);
             same.digest = Arc::new(move |scenario, state| {
-                crate::liveness::digest(&(own(scenario, state), &state.clients().timers))
+                digest(&(own(scenario, state), &state.clients().timers))
             });
         }
         liveness

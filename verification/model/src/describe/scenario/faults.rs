@@ -1,6 +1,9 @@
 //! The statements of a scenario about crashes and time.
 
 use super::Scenario;
+use crate::Pattern;
+use crate::system::liveness::Class;
+use crate::system::protocol::TimerTurn;
 use quorate_machine::{Machine, NodeId};
 
 /// The statements. By default every node can crash and then restarts, and nothing is promised about clocks.
@@ -74,5 +77,20 @@ impl<M: Machine> Scenario<M> {
         );
         self.faults.drift_percent = Some(percent);
         self
+    }
+
+    /// Whether `timer` may fire later than its ticks say: it waits for slow disks, or the model leaves it out.
+    pub(super) fn is_postponed(&self, turn: &TimerTurn<'_, M>, timer: M::Timer) -> bool {
+        let class = Class::of_timer(turn.node, &timer);
+        let mut omitted = self
+            .omitted
+            .iter()
+            .filter_map(|step| step.strip_prefix("timer "));
+        let mut delayed = self.nodes.chunks(1).chain([&self.nodes[..]]);
+        let config = crate::Protocol::config(self, turn.node);
+        omitted.any(|kind| Pattern::timers_of(kind).matches(&class))
+            || turn
+                .after
+                .is_some_and(|up| delayed.any(|nodes| up.machine.waits_for(config, timer, nodes)))
     }
 }
