@@ -60,7 +60,7 @@ impl<M: Machine> Scenario<M> {
     /// A search then orders the timers by their durations, so it can decide a lease. A timer *precedes* one that is armed
     /// no earlier if it is shorter by a margin for the drift; on the same node it needs no margin. Once the later timer fires,
     /// the earlier one is due. A node fires its own timers in that order, and those that are due before one of zero ticks.
-    /// It can still take commands and messages first, as after a pause.
+    /// A node may still handle commands and messages before a due timer, as a process does after a pause.
     ///
     /// The search does not add up durations that a machine counts in several timeouts. Simulate such a protocol instead. A
     /// simulation with an invariant that no search has is undecided unless its faults and its requests last three times as
