@@ -120,6 +120,16 @@ impl Collector {
         .await;
     }
 
+    /// Waits until its log has `text`. Another thread writes the log, so it can be behind the collector's answers.
+    ///
+    /// # Panics
+    ///
+    /// As [`Collector::eventually`].
+    pub async fn says(&self, text: &str) {
+        let found = || async { self.log_text().ok()?.find(text) };
+        self.eventually(text, found).await;
+    }
+
     /// Makes `attempt` until it gives a result, and fails as soon as the collector has ended.
     ///
     /// # Panics

@@ -353,12 +353,7 @@ async fn a_single_collector_answers_with_the_intact_traces() {
     let name = "quorate_store_damaged_traces 20";
     let is_reported = || collector.get("/metrics").unwrap().1.contains(name);
     until("the damage is found without a query", is_reported).await;
-    assert!(
-        collector
-            .log_text()
-            .unwrap()
-            .contains("stored data is damaged")
-    );
+    collector.says("stored data is damaged").await;
     assert_eq!(found(&collector), Some((STORED - 20, false)));
     let findings = collector.json("/api/quorate/findings").unwrap();
     assert_eq!(findings[0]["kind"], "lost_traces");

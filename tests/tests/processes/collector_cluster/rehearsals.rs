@@ -40,7 +40,7 @@ async fn a_recovery_is_rehearsed_beside_the_running_original() {
     fs::remove_file(copy.nodes[1].data().join("member/log-id")).unwrap();
     fs::remove_dir_all(copy.nodes[1].data().join("member/copies")).unwrap();
     copy.nodes[1].run().await;
-    assert!(copy.nodes[1].log_text().unwrap().contains("is restored"));
+    copy.nodes[1].says("is restored").await;
     assert_unharmed(&original).await;
 }
 

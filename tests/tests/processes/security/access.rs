@@ -570,7 +570,7 @@ async fn every_method_and_route_has_a_rule() {
     let mut collector = Collector::create(&access);
     collector.launch_under(&["env", &format!("QUORATE_LOG={VERBOSE}")]);
     cluster.says(1, "is ready").await;
-    collector.ready().await;
+    collector.says("is ready").await;
 
     let member = (cluster.client_address(1), cluster.log(1));
     let queries = (&*collector.query, collector.log_text().unwrap());
