@@ -266,6 +266,11 @@ impl Callers {
     pub(crate) fn lost(&self, requests: impl IntoIterator<Item = RequestId>) {
         let last = self.mark();
         for request in requests {
+            // Until a transaction has begun, a restart keeps the epoch, and would run an id that was reported as aborted.
+            if last.number == 0 {
+                self.refused(request, RunError::Busy);
+                continue;
+            }
             let reason = "the members have changed meanwhile".to_owned();
             self.ended(request, last, Outcome::Aborted { reason });
         }

@@ -86,8 +86,8 @@ pub trait Participant: Send + 'static {
     /// Whether the store can survive the loss of its member's data directory, as a database on another machine does.
     ///
     /// With `false` the member needs no operator: it aborts a prepared transaction of which it has no record, and commits one
-    /// whose coordinator was removed if all remaining participants have voted yes. The latter is wrong if that coordinator has
-    /// aborted it in a store that still exists.
+    /// whose coordinator was removed if all remaining participants have voted yes. So a coordinator whose own store
+    /// outlives it runs all transactions with such a member in the [non-blocking](crate::Mode::NonBlocking) mode.
     fn outlives_member(&self) -> bool {
         true
     }
@@ -642,7 +642,7 @@ mod tests {
         let contradictions = Contradictions::load(&node, group).unwrap();
         let findings = Arc::new(Findings::new(me, Names::new(None), contradictions));
         let members = Arc::new(Members::new(me, View::new(0, [me])));
-        let reasons = Arc::new(Reasons::new(node.transport().clone(), group, members));
+        let reasons = Arc::new(Reasons::new(node.transport().clone(), group, members, true));
         let answers = Answers {
             handle: None,
             names: findings.names().clone(),

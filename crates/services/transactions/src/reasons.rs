@@ -2,6 +2,8 @@
 //!
 //! The protocol carries votes, not reasons. So a reason is sent in a separate group, before the vote and on the same
 //! connection, and has arrived when the coordinator answers its caller. A lost reason does not affect the outcome.
+//!
+//! The same group tells a coordinator which members' stores [outlive them](crate::Participant::outlives_member).
 
 use crate::members::Members;
 use crate::proto;
@@ -11,13 +13,31 @@ use prost::Message;
 use quorate::protocol::transport::{Inbound, Transport};
 use quorate::{GroupId, Malformed, NodeId};
 use quorate_commit::TxnId;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 /// The longest reason, in bytes; more is cut off.
 const REASON_BYTES_MAX: usize = 512;
 /// Reasons that are kept for transactions whose end has not come yet.
 const REASONS_MAX: usize = 4096;
+
+/// How long the first transaction with a member waits for its [`StoreKind`].
+const KIND_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The kind of the sender's store. Release 0.9 reads this as a refusal for another coordinator, and ignores it.
+#[derive(Clone, PartialEq, Message)]
+struct StoreKind {
+    #[prost(message, optional, tag = "1")]
+    no_txn: Option<()>,
+    /// A refusal lacks this field.
+    #[prost(bool, optional, tag = "14")]
+    outlives_member: Option<bool>,
+    #[prost(bool, tag = "15")]
+    wants_answer: bool,
+}
 
 /// The reasons that this member has heard, and its way to tell its own.
 pub(crate) struct Reasons {
@@ -25,6 +45,9 @@ pub(crate) struct Reasons {
     group: GroupId,
     members: Arc<Members>,
     heard: Mutex<Heard>,
+    outlives_member: bool,
+    /// For the name of each peer that was asked, whether its store outlives it; `None` until it has answered.
+    kinds: watch::Sender<BTreeMap<NodeId, Option<bool>>>,
 }
 
 #[derive(Default)]
@@ -35,13 +58,60 @@ struct Heard {
 }
 
 impl Reasons {
-    pub(crate) fn new(transport: Transport, group: GroupId, members: Arc<Members>) -> Self {
+    pub(crate) fn new(
+        transport: Transport,
+        group: GroupId,
+        members: Arc<Members>,
+        outlives_member: bool,
+    ) -> Self {
         Reasons {
             transport,
             group,
             members,
             heard: Mutex::default(),
+            outlives_member,
+            kinds: watch::Sender::default(),
         }
+    }
+
+    /// Whether a participant in `work` may commit a blocking transaction that this member has aborted. A store that outlives its
+    /// member does not confirm its aborts, and the other kind presumes a commit once the coordinator is removed.
+    pub(crate) async fn may_ignore_abort(&self, work: &[(NodeId, Bytes)]) -> bool {
+        if !self.outlives_member {
+            return false;
+        }
+        let (mut names, mut is_first) = (Vec::new(), false);
+        for &(peer, _) in work {
+            if peer == self.transport.me() || !self.members.has(peer) {
+                continue;
+            }
+            let name = self.members.name(peer);
+            names.push(name);
+            if self.kinds.borrow().get(&name).is_none_or(Option::is_none) {
+                self.kinds.send_modify(|kinds| {
+                    is_first |= !kinds.contains_key(&name);
+                    kinds.entry(name).or_default();
+                });
+                self.send_kind(peer, true);
+            }
+        }
+        if is_first {
+            let mut kinds = self.kinds.subscribe();
+            let answered = kinds.wait_for(|kinds| names.iter().all(|it| kinds[it].is_some()));
+            // A member that is down or runs release 0.9 does not answer.
+            let _ = timeout(KIND_TIMEOUT, answered).await;
+        }
+        let kinds = self.kinds.borrow();
+        names.iter().any(|name| kinds[name] != Some(true))
+    }
+
+    fn send_kind(&self, to: NodeId, wants_answer: bool) {
+        let kind = StoreKind {
+            no_txn: Some(()),
+            outlives_member: Some(self.outlives_member),
+            wants_answer,
+        };
+        (self.transport).send(to, self.group, kind.encode_to_vec().into());
     }
 
     /// Tells the coordinator why this member votes no.
@@ -83,6 +153,16 @@ impl Heard {
 
 impl Inbound for Reasons {
     fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
+        if let Ok(kind) = StoreKind::decode(payload.clone())
+            && kind.outlives_member.is_some()
+        {
+            let name = self.members.name(from);
+            (self.kinds).send_modify(|kinds| _ = kinds.insert(name, kind.outlives_member));
+            if kind.wants_answer {
+                self.send_kind(from, false);
+            }
+            return Ok(());
+        }
         let refusal = proto::Refusal::decode(payload);
         let refusal = refusal.map_err(|why| Malformed::new(why.to_string()))?;
         let txn = refusal

@@ -59,6 +59,7 @@ struct Inner {
     node: Node,
     members: Arc<Members>,
     callers: Arc<Callers>,
+    reasons: Arc<Reasons>,
     /// Held from the moment in which a request counts as open until the machine has it.
     handing: Arc<Mutex<()>>,
     /// `None` if the member has lost its records, so that only an operator instructs the participant.
@@ -156,7 +157,12 @@ impl Transactions {
         let outlives_member = participant.outlives_member();
         let config = running_config(node, &founders, options, outlives_member);
         let members = Arc::new(Members::new(node.id(), View::new(0, founders)));
-        let reasons = Reasons::new(node.transport().clone(), groups.reasons, members.clone());
+        let reasons = Reasons::new(
+            node.transport().clone(),
+            groups.reasons,
+            members.clone(),
+            outlives_member,
+        );
         let reasons = Arc::new(reasons);
         node.transport().register(groups.reasons, reasons.clone());
         let transport = node.transport().clone();
@@ -223,7 +229,7 @@ impl Transactions {
             participant,
             instructed,
             handle.clone(),
-            reasons,
+            reasons.clone(),
             findings.clone(),
             Listing::new(voted, options.list_interval),
             has_entered,
@@ -233,6 +239,7 @@ impl Transactions {
             node: node.clone(),
             members,
             callers,
+            reasons,
             handing,
             handle,
             instructions: Arc::downgrade(&instructions),
@@ -305,7 +312,7 @@ impl Transactions {
         &self,
         id: TransactionId,
         work: Vec<(NodeId, Bytes)>,
-        mode: Mode,
+        mut mode: Mode,
     ) -> Result<Outcome, RunError> {
         if id.coordinator != self.0.node.id() {
             return Err(RunError::NotMine);
@@ -322,8 +329,19 @@ impl Transactions {
         if !self.0.node.transport().wait_to_serve().await {
             return Err(RunError::Unknown);
         }
+        // In the non-blocking mode, no participant presumes a commit.
+        if mode == Mode::Blocking && self.0.reasons.may_ignore_abort(&work).await {
+            mode = Mode::NonBlocking;
+        }
         let spans = spans::follow(&self.0.traced, id.request(), mode, self.0.node.id());
         let end = |outcome| {
+            // The sync of the decision may have been the first to show the loss.
+            let outcome = match outcome {
+                Ok(Outcome::Committed) if self.0.node.log().has_lost_directory() => {
+                    Err(RunError::Unknown)
+                }
+                outcome => outcome,
+            };
             if let Some(spans) = &spans {
                 spans.update(|it| it.end(&outcome));
             }

@@ -184,3 +184,16 @@ fn what_is_open_is_limited_and_a_refusal_leaves_nothing() {
     assert_eq!(last.try_recv().unwrap(), Err(RunError::Unknown));
     assert!(matches!(callers.admit(one_more), Err(RunError::Unknown)));
 }
+
+#[test]
+fn an_id_that_a_restart_would_run_is_not_reported_as_aborted() {
+    let callers = recovered(&Durable::default());
+    let early = id(&callers, 1);
+    let Ok(Admission::New(mut verdict)) = callers.admit(early) else {
+        panic!("the id is new");
+    };
+    callers.lost([early.request()]);
+    let restarted = recovered(&Durable::default());
+    assert!(matches!(restarted.admit(early), Ok(Admission::New(_))));
+    assert_eq!(verdict.try_recv(), Ok(Err(RunError::Busy)));
+}

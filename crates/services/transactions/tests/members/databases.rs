@@ -312,6 +312,28 @@ fn an_abort_is_reported_only_once_it_survives_the_removal_of_its_coordinator() {
 
 #[uses_simulation]
 #[test]
+fn a_local_store_does_not_commit_what_a_coordinator_with_a_remote_one_has_aborted() {
+    simulate(1, async || {
+        let local = Contents {
+            is_local: true,
+            prepare_time: Duration::from_millis(500),
+            ..Contents::default()
+        };
+        let databases = Mutex::new([(TWO, Database(Arc::new(Mutex::new(local))))].into());
+        let bank = Bank::start_on(Arc::new(databases), Options::default()).await;
+        let cut = async {
+            sleep(Duration::from_millis(400)).await;
+            bank.cluster.isolate(ONE);
+        };
+        let (outcome, ()) = tokio::join!(bank.transfer(ONE, TWO, Mode::Blocking), cut);
+        assert!(matches!(outcome, Outcome::Aborted { .. }), "{outcome:?}");
+        bank.expect(ONE, "debit", Decision::Abort).await;
+        bank.expect_without_coordinator(Decision::Abort).await;
+    });
+}
+
+#[uses_simulation]
+#[test]
 fn a_transaction_that_a_crash_has_lost_is_open_until_its_abort_survives_a_removal() {
     simulate(1, async || {
         let (mut bank, id) = Bank::with_isolated_coordinator().await;
