@@ -114,7 +114,14 @@ pub(super) fn recorded_in(dir: &Path) -> Option<Identity> {
 /// Whether a member of some cluster has used `dir`. A directory of release 0.1, or a damaged one, has a log without an identity.
 pub(super) fn has_belonged_to_cluster(dir: &Path) -> bool {
     match recorded_in(dir) {
-        Some(identity) => !matches!(identity.stage, Stage::Fresh),
+        Some(identity) => !matches!(
+            identity.stage,
+            Stage::Fresh
+                | Stage::Bound {
+                    existing: false,
+                    ..
+                }
+        ),
         None => [LOG_FILE, "segments"]
             .iter()
             .any(|name| dir.join(name).exists()),

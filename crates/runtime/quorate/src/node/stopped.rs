@@ -38,8 +38,7 @@ pub(crate) struct Replayed<S> {
 }
 
 impl StoppedMember {
-    /// Whether `data` can have a cluster's records. Ask this before [`StoppedMember::open`], which would create a log in an empty
-    /// directory, such as the mount point of a missing volume. A member takes that log for earlier data, and founds a cluster.
+    /// Whether `data` can have a cluster's records, unlike the mount point of a missing volume.
     #[doc(hidden)]
     pub fn has_data(data: &Path) -> bool {
         identity::has_belonged_to_cluster(data)
@@ -49,15 +48,22 @@ impl StoppedMember {
     ///
     /// # Errors
     ///
-    /// If there is no such directory, its member runs, or its log cannot be opened.
+    /// If there is no such directory, no member of a cluster has used it, its member runs, or its log cannot be opened.
     pub fn open(data: &Path) -> Result<Self, OpenError> {
         let unread = |source| OpenError::Io {
             action: "reading",
             path: data.to_owned(),
             source,
         };
-        // Opening a log would create it.
         data.read_dir().map_err(unread)?;
+        // Opening a log would create it. A member would take that log for earlier data, and found a cluster.
+        if !Self::has_data(data) {
+            let why = "the directory has no data of a cluster";
+            return Err(unread(std::io::Error::new(
+                std::io::ErrorKind::NotFound,
+                why,
+            )));
+        }
         copies::repair(data).map_err(unread)?;
         // Only closing the log can fail this way, after the state has been read. That must not end the process.
         let options = Options {

@@ -47,3 +47,11 @@ async fn promise_moves_with_the_files_of_its_group() {
     let exists = |name| data.join(name).exists();
     assert_eq!(["version-1", "version-7"].map(exists), [false, true]);
 }
+
+/// A member would take a log in its empty mount point for earlier data, and found a cluster.
+#[test]
+fn an_empty_directory_is_not_opened() {
+    let dir = tempfile::tempdir().unwrap();
+    assert!(StoppedMember::open(dir.path()).is_err());
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+}
