@@ -9,7 +9,7 @@ use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::simulated;
 use quorate_tests::wait::{eventually, until};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -17,6 +17,9 @@ use tokio::task::JoinHandle;
 /// The version of the members that start from now on. One type stands for both programs, because each type compiles a replica.
 /// Every simulation has a process of its own.
 static VERSION: AtomicU16 = AtomicU16::new(1);
+
+/// The token of the latest job.
+static TOKEN: AtomicU64 = AtomicU64::new(0);
 
 /// A queue of jobs. Version 2 marks each with a star, and would do so again in a second migration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -122,6 +125,7 @@ impl Program {
         let queue = queue.unwrap();
         let (swept, sweeps) = (queue.clone(), self.sweeps.clone());
         task::spawn_in_test(queue.while_leader(move |token| {
+            TOKEN.store(token.0, SeqCst);
             let (queue, sweeps) = (swept.clone(), sweeps.clone());
             async move {
                 loop {
@@ -270,6 +274,34 @@ async fn job_pauses_during_a_restore_and_passes_the_restored_fence() {
     let is_swept = || async { (new.jobs().await == jobs[1..].join(" ")).then_some(()) };
     eventually("the job has run", is_swept).await;
     new.stop().await;
+}
+
+#[simulated]
+async fn job_tokens_increase_across_restores_and_a_return_to_older_copies() {
+    let token = async || {
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        TOKEN.swap(0, SeqCst)
+    };
+    let old = Program::start(1).await;
+    old.set(0, &["mail"]).await;
+    old.backup(&old.cluster, "save monday", 0);
+    let mut tokens = vec![token().await];
+    let files = old.stop().await;
+    for _ in 0..2 {
+        let mut new = Program::start(1).await;
+        new.backup(&files, "restore monday", 0);
+        tokens.push(token().await);
+        for member in new.members.drain(..) {
+            member.stop().await;
+        }
+        for id in new.cluster.ids() {
+            std::fs::write(new.cluster.data(id).join("accept-older-copy"), "").unwrap();
+            new.start_member(id).await;
+        }
+        tokens.push(token().await);
+        new.stop().await;
+    }
+    assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
 
 #[simulated]

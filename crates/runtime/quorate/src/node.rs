@@ -423,7 +423,7 @@ impl Node {
         filter: Option<Filter<M>>,
         check: RecordCheck,
         admit: quorate_driver::AdmitRecord<M>,
-        raise_term: Option<recovery::terms::RaiseTerm<M>>,
+        raise_term: Option<(recovery::terms::RaiseTerm<M>, Term)>,
     ) -> Result<Handle<M>, GroupError> {
         let options = &self.0.options;
         let is_intact = self.handle_failures();
@@ -591,7 +591,7 @@ impl Node {
     /// founded.
     ///
     /// Only for a new cluster, or for members whose data is lost for good: what they alone have acknowledged is
-    /// given up.
+    /// given up. If one returns with the data of an earlier cluster, this node refuses requests with the finding `second_cluster`.
     pub fn found_without(&self, members: impl IntoIterator<Item = NodeId>) {
         self.0.transport.found_without(members);
     }

@@ -211,15 +211,16 @@ where
     ///   earlier terms. A job that returns is not started again in the same term. One that panics is, after a pause that
     ///   grows from a second to a minute. Its future is dropped, but `job` itself is called again, so keep state that a
     ///   panic could leave inconsistent inside the future.
-    /// - The job's future is dropped when the member steps down or the replica stops, and always before the next job
+    /// - The job's future is dropped when the member steps down, finds that it is a second cluster, or stops, and always before the next job
     ///   starts. Tasks that the job has spawned are not cancelled, unless it owns them, as with a
     ///   [`JoinSet`](tokio::task::JoinSet).
     /// - **The jobs of two members can overlap**, because a leader that is cut off or paused learns late that it was
     ///   replaced. The job's argument is the term, which is higher for every later leader. Use it as a fencing token: send
     ///   it with each write, and have the receiver refuse a lower term than it has seen.
-    /// - After a return to older copies of the data directories, the argument continues above the microseconds since 1970.
+    /// - After a return to older copies of the data directories, and in a store that begins with a backup, the argument continues
+    ///   from the microseconds since 1970.
     /// - In `quorate-server`, the restore of a backup cancels the job, and starts it again afterwards. From then on its argument
-    ///   is the term plus a number above all tokens of the saved cluster, so store all 64 bits. Without the server, see
+    ///   is above all tokens of the saved cluster, so store all 64 bits. Without the server, see
     ///   [`Node::resume_jobs`](crate::Node::resume_jobs).
     ///
     /// ```no_run

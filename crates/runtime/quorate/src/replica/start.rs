@@ -17,7 +17,7 @@ use super::{ConsensusError, Idle, Inner, Reads, Replica, StartError, Tuning, Uns
 use crate::checksums::Checksums;
 use crate::node::{FINISH_TIMEOUT, RAFT, record_check};
 use crate::protocol::Machine;
-use crate::replica::Consensus;
+use crate::replica::{Consensus, Term};
 use crate::{GroupId, Node, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_driver::{DrivenMachine, Filter, Handle};
@@ -45,6 +45,8 @@ pub(super) struct StoreHooks<S: StateMachine, M: Machine> {
     pub(super) checksums: Checksums,
     /// The store's versions, in place of those of the protocol's own state.
     pub(super) versions: Arc<Versions>,
+    /// The lowest term in which the replica starts.
+    pub(super) first_term: Term,
 }
 
 impl<S> Replica<S>
@@ -153,6 +155,7 @@ where
         });
         let checksums = hooks.as_ref().map(|it| it.checksums.clone());
         let has_store = hooks.is_some();
+        let first_term = hooks.as_ref().map_or(Term(0), |it| it.first_term);
         let (mut observe, is_store_idle, filter, versions) = match hooks {
             Some(hooks) => {
                 growth.disable();
@@ -183,7 +186,7 @@ where
         };
         let check = record_check::<M::Record>().filter(|_| !BUILT_IN.contains(&M::NAME));
         let admit = versions::admit_record::<S, M>;
-        let (filter, raise) = (Some(filter), Some(M::raise_term as _));
+        let (filter, raise) = (Some(filter), Some((M::raise_term as _, first_term)));
         let handle =
             node.spawn_filtered::<M, _>(group, config, |_| take, filter, check, admit, raise);
         let handle = handle.map_err(StartError::from)?;

@@ -1,6 +1,6 @@
-//! The terms of a member that has returned to an older copy of its data directory.
+//! The terms of a member that has returned to an older copy of its data directory, or whose store begins with a backup.
 //!
-//! The lost data has used later terms, and jobs have passed them on as fencing tokens. So each replica of an accepted copy continues
+//! The lost data has used later terms, and jobs have passed them on as fencing tokens. So such a replica continues
 //! with the seconds since 1970 as its term. Only the clock also separates two recoveries from the same copy. This assumes that terms
 //! grow by less than one per second on average, and that the clock has not gone back since an earlier recovery or restore.
 
@@ -20,15 +20,16 @@ impl Node {
         self.0.first_term
     }
 
-    /// Raises the stored term of `group` to [`Node::first_term`]. Every start checks that, because a group may first run long
-    /// after the recovery.
+    /// Raises the stored term of `group` to `least` and to [`Node::first_term`]. Every start checks the latter, because a group
+    /// may first run long after the recovery.
     pub(in crate::node) fn raise_term<M: DrivenMachine>(
         &self,
         group: GroupId,
-        raise: RaiseTerm<M>,
+        (raise, least): (RaiseTerm<M>, Term),
         admit: AdmitRecord<M>,
     ) -> Result<(), GroupError> {
-        if self.first_term() == Term(0) {
+        let least = least.max(self.first_term());
+        if least == Term(0) {
             return Ok(());
         }
         let failed = |error| GroupError::Driver(StartError::Replay(error));
@@ -41,7 +42,7 @@ impl Node {
         });
         replayed.map_err(failed)?;
         let mut rewrite = Rewrite::new(&self.0.log, group);
-        if let Some(record) = raise(&durable, self.first_term()) {
+        if let Some(record) = raise(&durable, least) {
             rewrite.push::<M>(record).map_err(failed)?;
         }
         rewrite.finish().map_err(failed)

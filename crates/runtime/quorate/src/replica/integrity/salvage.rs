@@ -72,6 +72,9 @@ where
     /// The state reflects every command on this disk. Some of them may never have been answered, and some that were may
     /// be missing: they were on the lost disks alone.
     ///
+    /// A new group cannot tell this state from an initial one, so its terms begin again. If its jobs use fencing tokens, call
+    /// [`Node::resume_jobs`](crate::Node::resume_jobs).
+    ///
     /// A new group begins with version 1, and so calls [`StateMachine::migrate`] on this state again. The salvage fails if
     /// that would repeat a migration which the state already has.
     ///

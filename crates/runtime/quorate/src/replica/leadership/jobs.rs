@@ -3,19 +3,20 @@
 use super::SubmitError;
 use crate::replica::Term;
 use crate::{Node, Replica, StateMachine};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Only a recovery from a copy raises a term this far, to the seconds since 1970.
-const RECOVERED_TERM_MIN: u64 = 1_000_000_000;
+/// Only a recovery raises a term this far, to the seconds since 1970. This is in September 2026, before any release did that.
+const RECOVERED_TERM_MIN: u64 = 1_790_000_000;
 
 /// The token of a job, which grows with `term` and with `base`. After a recovery it is in microseconds, like the base of a restored
 /// backup, so that the later of the two events gives the higher tokens.
 pub(super) fn token(base: u64, Term(term): Term) -> Term {
-    let clock_us = match term {
-        RECOVERED_TERM_MIN.. => term.saturating_mul(1_000_000),
-        _ => 0,
-    };
-    Term(base.saturating_add(term).max(clock_us))
+    Term(match term.checked_sub(RECOVERED_TERM_MIN) {
+        // The whole term would put the sum half an hour ahead of the clock, and so above the tokens of the next recovery.
+        Some(excess) => (base.saturating_add(excess)).max(term.saturating_mul(1_000_000)),
+        None => base.saturating_add(term),
+    })
 }
 
 impl<S: StateMachine> Replica<S> {
@@ -31,12 +32,26 @@ impl<S: StateMachine> Replica<S> {
     }
 }
 
-/// The number that is added to a term to get a job's token; `None` while the jobs are paused.
-pub(crate) struct JobBase(watch::Sender<Option<u64>>);
+pub(crate) struct JobBase {
+    wanted: Mutex<Wanted>,
+    /// The number from which a job's token is derived; `None` while the jobs are paused.
+    in_effect: watch::Sender<Option<u64>>,
+}
+
+struct Wanted {
+    base: Option<u64>,
+    is_second_cluster: bool,
+}
 
 impl Default for JobBase {
     fn default() -> Self {
-        JobBase(watch::Sender::new(Some(0)))
+        JobBase {
+            wanted: Mutex::new(Wanted {
+                base: Some(0),
+                is_second_cluster: false,
+            }),
+            in_effect: watch::Sender::new(Some(0)),
+        }
     }
 }
 
@@ -44,24 +59,32 @@ impl Node {
     /// Cancels the [jobs](crate::Replica::while_leader) of this node's replicas, and starts none until [`Node::resume_jobs`].
     /// `quorate-server` calls both functions itself.
     pub fn pause_jobs(&self) {
-        self.set_job_base(None);
+        self.control_jobs(|it| it.base = None);
     }
 
-    /// Lets the [jobs](crate::Replica::while_leader) of this node's replicas run, with a token of at least `base` plus their
-    /// term. A job that has another base is started again. The base is 0 after each start of a node.
+    /// Lets the [jobs](crate::Replica::while_leader) of this node's replicas run, with a token that is above `base` and grows
+    /// with their term. A job that has another base is started again. The base is 0 after each start of a node.
     ///
     /// Terms begin again in a cluster that begins with the state of another one. Call this on all its members, at each start,
     /// with one base above all tokens of the old cluster.
     pub fn resume_jobs(&self, base: u64) {
-        self.set_job_base(Some(base));
+        self.control_jobs(|it| it.base = Some(base));
     }
 
-    fn set_job_base(&self, base: Option<u64>) {
-        let JobBase(sender) = &self.replicas().job_base;
-        sender.send_if_modified(|current| std::mem::replace(current, base) != base);
+    /// A second cluster of one keeps its leader, whose jobs would run beside those of the real cluster.
+    pub(crate) fn pause_jobs_if(&self, is_second_cluster: bool) {
+        self.control_jobs(|it| it.is_second_cluster = is_second_cluster);
+    }
+
+    fn control_jobs(&self, change: impl FnOnce(&mut Wanted)) {
+        let JobBase { wanted, in_effect } = &self.replicas().job_base;
+        let mut wanted = wanted.lock();
+        change(&mut wanted);
+        let base = wanted.base.filter(|_| !wanted.is_second_cluster);
+        in_effect.send_if_modified(|current| std::mem::replace(current, base) != base);
     }
 
     pub(in crate::replica) fn job_base(&self) -> watch::Receiver<Option<u64>> {
-        self.replicas().job_base.0.subscribe()
+        self.replicas().job_base.in_effect.subscribe()
     }
 }

@@ -15,7 +15,7 @@ use crate::checksums::Checksums;
 use crate::node::GroupFile;
 use crate::replica::start::StoreHooks;
 use crate::replica::versions::Versions;
-use crate::replica::{Consensus, ConsensusError, ObserverStartError, StartError, TooOld};
+use crate::replica::{Consensus, ConsensusError, ObserverStartError, StartError, Term, TooOld};
 use crate::{GroupId, Node, Replica};
 use quorate_driver::DrivenMachine;
 use quorate_raft::{Output, Raft, Request};
@@ -25,6 +25,7 @@ use quorate_stored::origin::Origin;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::UNIX_EPOCH;
 use tokio::sync::mpsc;
 
 /// Why a [`StoredReplica`] or a [`StoredObserver`](super::StoredObserver) did not start.
@@ -192,7 +193,12 @@ impl<S: Store> StoredReplica<S> {
             .map_err(|error| ConsensusError::from(StartError::from(error)))?;
         let scheme = versions.checksum_scheme(options.checksum_version);
         let (checksums, rounds) = Checksums::new(&transport, group, scheme);
-        let hooks = hooks::<M>(&progress, witness, checksums, versions.clone());
+        // The jobs of the backup's group have used its terms as fencing tokens.
+        let first_term = Term(match from_backup && is_first_start {
+            true => UNIX_EPOCH.elapsed().unwrap_or_default().as_secs(),
+            false => 0,
+        });
+        let hooks = hooks::<M>(&progress, witness, checksums, versions.clone(), first_term);
         let worker = Worker {
             store,
             owner,
@@ -323,6 +329,7 @@ fn hooks<M: Consensus<Ordered>>(
     witness: Option<Witness>,
     checksums: Checksums,
     versions: Arc<Versions>,
+    first_term: Term,
 ) -> StoreHooks<Ordered, M> {
     let (observed, filtered) = (StopOnDrop(progress.clone()), progress.clone());
     let asked = progress.clone();
@@ -346,5 +353,6 @@ fn hooks<M: Consensus<Ordered>>(
         is_idle: Box::new(move || asked.look(|applier| applier.backlog_end().is_none())),
         checksums,
         versions,
+        first_term,
     }
 }

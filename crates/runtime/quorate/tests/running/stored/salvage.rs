@@ -8,7 +8,7 @@ use crate::stored::{
 };
 use parking_lot::Mutex;
 use quorate::protocol::raft::Raft;
-use quorate::replica::{Consensus, SalvageError};
+use quorate::replica::{Consensus, SalvageError, Term};
 use quorate::stored::{Ordered, Salvage, StoreOptions};
 use quorate::testing::Cluster;
 use quorate::{Index, NodeId, Wire};
@@ -46,10 +46,23 @@ async fn begin_with(backups: Arc<Mutex<[Option<PathBuf>; 3]>>) -> Cluster<Replic
     cluster.await.unwrap()
 }
 
+async fn job_token(cluster: &Cluster<Replica>) -> Term {
+    let (sender, mut tokens) = tokio::sync::mpsc::unbounded_channel();
+    let job = cluster[cluster.leader().await.unwrap()].while_leader(move |token| {
+        sender.send(token).unwrap();
+        async {}
+    });
+    tokio::select! {
+        () = job => panic!("the replica has stopped"),
+        token = tokens.recv() => token.unwrap(),
+    }
+}
+
 async fn a_survivor_gives_every_command<M: Consensus<Ordered, Record: Wire>>(protocol: Protocol) {
     let (mut old, _) = cluster(protocol, short_log()).await;
     let (next, survivor) = (outrun(&old, 0).await, old.leader().await.unwrap());
     append(&old, survivor, next..next + 3).await;
+    let old_token = job_token(&old).await;
     let open = |dir: &Path| List::open(dir, survivor, Arc::default());
     let dir = tempfile::tempdir().unwrap();
     let backup = dir.path().join("backup");
@@ -74,6 +87,8 @@ async fn a_survivor_gives_every_command<M: Consensus<Ordered, Record: Wire>>(pro
     let mut new = begin_with(Arc::new(Mutex::new([Some(backup), None, None]))).await;
     new.ready(NodeId(1)).await.unwrap();
     append(&new, NodeId(1), next + 3..next + 4).await;
+    let new_token = job_token(&new).await;
+    assert!(new_token > old_token, "{new_token:?} follows {old_token:?}");
     // The option has no effect once the group has run.
     assert_eq!(numbers(&new, NodeId(2)).await.len(), next as usize + 4);
     new.lose_service_dir(NodeId(1)).await.unwrap();
