@@ -1,6 +1,6 @@
 //! A member takes part with its own data directory, or not at all.
 
-use crate::moves::run;
+use crate::moves::{run, succeeds};
 use quorate_register::{self as register, Held};
 use quorate_tests::cluster::{Cluster, Ended, Setup};
 use quorate_tests::load::{Load, all_there};
@@ -9,6 +9,8 @@ use quorate_tests::programs;
 use quorate_tests::simulated;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
+use tokio::time::sleep;
 
 const NO_PART: Ended = Ended { code: Some(4) };
 const REFUSED: Ended = Ended { code: Some(2) };
@@ -145,6 +147,72 @@ async fn members_without_their_volumes_serve_nobody_and_a_failed_init_has_no_eff
     assert_eq!(said.trim(), "the cluster exists already");
     assert_eq!(client.get("key").await.unwrap().unwrap().value, "value");
     cluster.finish().await;
+}
+
+/// Members 1 and 2 lose their volumes, and found a cluster while member 3 is down. The first cluster has left a backup.
+async fn founded_without_the_member_that_has_data() -> Cluster {
+    let mut cluster = Cluster::start(Setup::default());
+    let endpoints = cluster.endpoints();
+    succeeds(&endpoints, "kv put key old").await;
+    let save = format!("backup save {}", cluster.dir().join("backup").display());
+    succeeds(&endpoints, &save).await;
+    (1..=3).for_each(|id| cluster.kill(id));
+    for id in [1, 2] {
+        fs::remove_dir_all(cluster.data(id)).unwrap();
+        cluster.start_member(id);
+    }
+    succeeds(&endpoints[..2], "cluster init --without 3").await;
+    cluster
+}
+
+#[simulated]
+async fn a_cluster_that_was_founded_without_a_member_stops_when_that_returns_with_data() {
+    let mut cluster = founded_without_the_member_that_has_data().await;
+    let new = cluster.endpoints()[..2].to_vec();
+    succeeds(&new, "kv put key new").await;
+    cluster.start_member(3);
+    sleep(Duration::from_secs(5)).await;
+    for is_restarted in [false, true] {
+        if is_restarted {
+            (1..=3).for_each(|id| cluster.kill(id));
+            (1..=2).for_each(|id| cluster.start_member(id));
+            sleep(Duration::from_secs(30)).await;
+        }
+        for command in ["kv get key", "kv put key lost", "broadcast send lost"] {
+            let (is_served, said) = run(&new, &format!("{command} --timeout 3")).await;
+            assert!(!is_served, "{command}: {said}");
+        }
+        cluster.says(1, "founded without member 3").await;
+    }
+
+    fs::write(cluster.data(2).join("accept-older-copy"), "").unwrap();
+    succeeds(&new, "kv get key").await;
+    cluster.start_member(3);
+    cluster.kill(1);
+    cluster.start_member(1);
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(run(&new, "kv get key").await.1.trim(), "new");
+
+    cluster.kill(3);
+    fs::remove_dir_all(cluster.data(3)).unwrap();
+    let restored = cluster.restore(3);
+    assert!(restored.status.success(), "{restored:?}");
+    cluster.start_member(3);
+    cluster.kill(1);
+    succeeds(&cluster.endpoints(), "kv put key newer").await;
+}
+
+#[simulated]
+async fn a_cluster_that_has_received_a_backup_ignores_the_member_that_it_was_founded_without() {
+    let mut cluster = founded_without_the_member_that_has_data().await;
+    let new = cluster.endpoints()[..2].to_vec();
+    let restore = format!("backup restore {}", cluster.dir().join("backup").display());
+    let (is_restored, said) = run(&new, &format!("{restore} --timeout 120")).await;
+    assert!(is_restored, "{said}");
+    cluster.start_member(3);
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(run(&new, "kv get key").await.1.trim(), "old");
+    assert!(!cluster.log(1).contains("refuses clients"));
 }
 
 #[simulated]

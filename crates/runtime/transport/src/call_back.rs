@@ -139,6 +139,9 @@ pub(crate) async fn check_answer(shared: &Shared, members: &Members, theirs: Int
         members.note_separate(theirs.identity.member, theirs.identity.highest_start());
         return Met::Unreachable(refusal.to_string());
     }
+    if own.is_second_to(&theirs.identity) {
+        members.note_rival(theirs.identity.member);
+    }
     let restart = own.restart_of(&theirs.identity);
     let Some(restart) = restart.filter(Restart::is_doubtful_in_answer) else {
         return Met::Member(theirs);

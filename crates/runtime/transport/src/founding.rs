@@ -17,8 +17,8 @@
 //!
 //! A member binds itself once. So two rosters that were ever founded have no data directory in common: a second
 //! founding takes new directories of *all* members. One that lost its directory meets a member that remembers,
-//! or waits for it. The exception is a founder whose configuration lists only itself: it waits for nobody. If its cluster had
-//! grown, it refuses clients from the first call of a later member, until the operator accepts the new cluster.
+//! or waits for it. The exceptions are a founder whose configuration lists only itself, and a founding without some members. Such a
+//! cluster refuses clients from its first contact with a member of the earlier one, until the operator accepts the new cluster.
 
 use crate::identity::{Address, Identity, Incarnation, Roster, RosterEntry, Stage};
 use quorate_machine::NodeId;

@@ -320,12 +320,32 @@ impl Identity {
             && self.start().number < ACCEPTED_STEP
     }
 
-    /// Whether this member may be a second cluster, and `theirs` belongs to one that counts on a member with this id.
-    pub(crate) fn is_alone_in_place_of(&self, theirs: &Identity) -> bool {
+    /// Whether the cluster was founded without `member`, and no operator has since restored or removed that member, accepted the
+    /// cluster or restored a backup into it.
+    #[doc(hidden)]
+    pub fn is_founded_without(&self, member: NodeId) -> bool {
+        let is_omitted = |it: &RosterEntry| it.incarnation.is_none() && it.changes == 0;
+        matches!(&self.stage, Stage::Founded(own) if own.seats.get(&member).is_some_and(is_omitted))
+            && self.highest_start() < ACCEPTED_STEP
+    }
+
+    /// The founded stage in which all members that the cluster was [founded without](Identity::is_founded_without) count as
+    /// excluded; `None` if there are none. The peers adopt that like any other change of the roster.
+    pub(crate) fn with_omitted_excluded(&self) -> Option<Stage> {
+        let own = self.stage.roster()?;
+        let mut roster = own.clone();
+        for (member, entry) in &mut roster.seats {
+            entry.changes += u32::from(self.is_founded_without(*member));
+        }
+        (roster != *own).then_some(Stage::Founded(roster))
+    }
+
+    /// Whether this cluster was founded without asking `theirs`, which belongs to one that counts on a member with this id.
+    pub(crate) fn is_second_to(&self, theirs: &Identity) -> bool {
         let (Stage::Founded(own), Stage::Founded(other)) = (&self.stage, &theirs.stage) else {
             return false;
         };
-        self.may_be_second_cluster()
+        (self.may_be_second_cluster() || self.is_founded_without(theirs.member))
             && own.cluster_id != other.cluster_id
             && other.has(self.member)
             && other.has(theirs.member)

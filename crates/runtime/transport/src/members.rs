@@ -559,21 +559,25 @@ impl Members {
     /// The next step of a founded member. It may have founded a second cluster because it lacked its volume, or have a reverted one.
     fn next_beside_rival(&self, own: &Identity) -> Next {
         let is_alone = own.may_be_second_cluster();
-        if is_alone
-            && self.is_wanted.load(Ordering::SeqCst)
-            && let Some(accepted) = own.clone().accepted(&self.address.peer, false)
-        {
-            return Next::Become(accepted.stage);
+        if self.is_wanted.load(Ordering::SeqCst) {
+            let accepted = match is_alone {
+                true => (own.clone().accepted(&self.address.peer, false)).map(|it| it.stage),
+                false => own.with_omitted_excluded(),
+            };
+            if let Some(stage) = accepted {
+                return Next::Become(stage);
+            }
         }
+        let is_earlier = |member| is_alone || own.is_founded_without(member);
         let mut rival = self.rival.lock();
-        // Silence does not show that an earlier cluster is gone, so only the operator clears a cluster of one.
-        rival.take_if(|member| !is_alone && !own.may_be_reverted(*member, &self.met.lock()));
+        // Silence does not show that an earlier cluster is gone, so only the operator clears a second one.
+        rival.take_if(|it| !is_earlier(*it) && !own.may_be_reverted(*it, &self.met.lock()));
         let Some(member) = *rival else {
             return Next::Done;
         };
         drop(rival);
         self.links.all().iter().for_each(|link| link.disconnect());
-        let reason = match is_alone {
+        let reason = match is_earlier(member) {
             true => EARLIER_CLUSTER.to_owned(),
             false => LATER_CLUSTER.to_owned(),
         };

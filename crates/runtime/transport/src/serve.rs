@@ -194,7 +194,7 @@ impl Peer for Acceptor {
             return Ok(Response::new(members.introduction(peer)));
         }
         match shared.check_known(peer) {
-            _ if members.identity().is_alone_in_place_of(&theirs.identity) => {
+            _ if members.identity().is_second_to(&theirs.identity) => {
                 members.note_rival(peer);
             }
             Ok(()) => members.learn(peer, Met::Member(theirs)),

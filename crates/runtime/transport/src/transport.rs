@@ -423,7 +423,7 @@ impl Transport {
         link.dial_error.lock().clone()
     }
 
-    /// Stores that the operator wants this cluster, for example because it receives a backup. A cluster of one then ignores the
+    /// Stores that the operator wants this cluster, for example because it receives a backup. The cluster then ignores the
     /// calls of an earlier one.
     #[doc(hidden)]
     pub fn note_restore(&self) {
@@ -438,8 +438,8 @@ impl Transport {
         self.rival().is_none()
     }
 
-    /// The member of another cluster because of which this member must refuse its clients. Either this is a cluster of one that an
-    /// earlier cluster has called, or the cluster was recovered and this member may have a directory from before that. Cheap.
+    /// The member of another cluster because of which this member must refuse its clients. Either this cluster was founded
+    /// without that member of an earlier one, or the cluster was recovered and this member may have a directory from before that. Cheap.
     #[doc(hidden)]
     pub fn rival(&self) -> Option<NodeId> {
         self.0.members.rival()

@@ -1,6 +1,7 @@
 //! A member that may belong to the wrong one of two clusters, and so refuses its clients.
 //!
-//! A founder that lists only itself founds a second cluster if it starts without its volume. A volume that is reverted to before a
+//! A founder that lists only itself founds a second cluster if it starts without its volume, and so do members that
+//! found theirs without one that has data. A volume that is reverted to before a
 //! recovery continues the cluster that the recovery has replaced. The transport notices a member of the other cluster, the *rival*.
 //! The file `second-cluster` has its number meanwhile, so that a restart does not let this member serve clients.
 
@@ -32,6 +33,19 @@ impl Node {
                  If its volume is missing, stop it, and start it with that volume. To keep the new cluster instead, create the file {}",
                 path(ACCEPT_FILE)
             ),
+            _ if self
+                .0
+                .transport
+                .identity()
+                .is_founded_without(NodeId(rival)) =>
+            {
+                format!(
+                    "member {own} refuses clients, because its cluster was founded without member {rival}, which has the data of an \
+                 earlier one. If volumes were missing, stop the new cluster, and start its members with those volumes. To keep the \
+                 new cluster instead, create the file {}, on this member only",
+                    path(ACCEPT_FILE)
+                )
+            }
             _ => format!(
                 "member {own} refuses clients, because member {rival} runs on a recovered copy of the cluster, and this data \
                  directory is from before that recovery. If the volume was put back, start the member with its latest directory, or \
@@ -73,6 +87,7 @@ impl Node {
                     tracing::error!("{finding}");
                 }
                 had_rival = finding.is_some();
+                node.pause_jobs_if(had_rival);
                 let (dir, transport) = (node.0.options.data.clone(), node.0.transport.clone());
                 drop(node);
                 let updated = task::spawn_blocking(move || update_files(&dir, &transport));
@@ -93,6 +108,10 @@ fn update_files(dir: &Path, transport: &quorate_transport::Transport) -> io::Res
     match transport.rival() {
         Some(_) if accept_file.exists() && transport.accept_cluster() => disk::remove(&accept_file),
         Some(rival) if !file.exists() => disk::replace(&file, rival.0.to_string().as_bytes()),
+        // The operator's file at another member may have been first. The next start would take this one for a recovery.
+        None if file.exists() && accept_file.exists() => {
+            disk::remove(&accept_file).and_then(|()| disk::remove(&file))
+        }
         None if file.exists() => disk::remove(&file),
         _ => Ok(()),
     }

@@ -129,11 +129,22 @@ async fn a_restarted_second_cluster_refuses_all_requests_while_the_earlier_one_c
     cluster.stop(1).await;
     let mut status = cluster.start(1, &[]).await.membership_status();
     assert_eq!(cluster.add(5).await, 5);
+    let (started, mut jobs) = tokio::sync::mpsc::unbounded_channel();
+    quorate::task::spawn_in_test(cluster.members[&1].sum.while_leader(move |_| {
+        let (running, cancelled) = tokio::sync::oneshot::channel::<()>();
+        started.send(cancelled).unwrap();
+        async move {
+            let _running = running;
+            std::future::pending::<()>().await;
+        }
+    }));
+    let cancelled = soon(jobs.recv()).await.unwrap();
 
     cluster.peers.extend(others);
     cluster.start(2, &[]).await;
     let is_called = status.wait_for(|it| matches!(it, MembershipStatus::Waiting(_)));
     soon(is_called).await.unwrap();
+    soon(cancelled).await.unwrap_err();
     let sum = &cluster.members[&1].sum;
     assert!(sum.as_leader().open_session().await.is_err());
     assert!(sum.query(()).await.is_err());

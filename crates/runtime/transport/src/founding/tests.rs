@@ -380,14 +380,14 @@ fn a_lone_founder_yields_only_to_a_cluster_that_counts_on_its_id() {
         seats: [(NodeId(1), own)].into(),
     });
     let (member, peer) = (NodeId(1), NodeId(2));
-    assert!(lone.is_alone_in_place_of(&grown.disks[1]));
+    assert!(lone.is_second_to(&grown.disks[1]));
     let accepted = lone.clone().accepted("", false).unwrap();
-    assert!(!accepted.is_alone_in_place_of(&grown.disks[1]));
+    assert!(!accepted.is_second_to(&grown.disks[1]));
     for removed in [member, peer] {
         let mut roster = grown.disks[1].stage.roster().unwrap().clone();
         let entry = roster.seats[&removed].marked_as_left();
         roster.seats.insert(removed, entry);
         let caller = identity(peer, 2, Stage::Founded(roster));
-        assert!(!lone.is_alone_in_place_of(&caller));
+        assert!(!lone.is_second_to(&caller));
     }
 }
