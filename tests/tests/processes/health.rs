@@ -332,6 +332,31 @@ async fn members_without_their_directories_refuse_all_writes_and_give_a_backup()
 }
 
 #[simulated]
+async fn the_first_write_after_the_deletion_of_the_directories_is_not_acknowledged() {
+    let mut acknowledged = Vec::new();
+    for line in [
+        "kv put a 1",
+        "kv put cart/a 1 --level eventual",
+        "paxos propose day anna",
+        "broadcast send hello",
+        "txn deposit 1/alice 100",
+    ] {
+        let it = Watched::start("raft").await;
+        let client = it.cluster.retrying_client();
+        define(&client, "cart/", Kind::Ap, Settings::default()).await;
+        it.succeeds("kv put cart/b 1 --level eventual");
+        for id in it.cluster.ids() {
+            std::fs::remove_dir_all(it.cluster.data(id)).unwrap();
+        }
+        if it.run(&format!("{line} --timeout 2")).0 == 0 {
+            acknowledged.push(line);
+        }
+        it.succeeds("kv get cart/b --level eventual");
+    }
+    assert_eq!(acknowledged, [""; 0]);
+}
+
+#[simulated]
 async fn the_scrub_names_a_damaged_store_for_transactions() {
     let it = Watched::start("raft").await;
     let [id, _] = it.followers;

@@ -21,6 +21,7 @@ use raft_engine::{Command, LogBatch};
 use std::collections::VecDeque;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -28,6 +29,10 @@ use std::time::{Duration, Instant};
 /// A round is not made longer once it has this many bytes, so that its buffer stays small and the
 /// first batch in it does not wait for long.
 const ROUND_BYTES: usize = 4 << 20;
+
+/// The writer reports no batch as durable for so long after the loss of its directory, so that the node's peers learn of the loss
+/// before they count such a batch.
+const LOSS_NOTICE_TIME: Duration = Duration::from_millis(500);
 
 /// A batch on its way to the disk.
 pub(crate) struct Job {
@@ -218,6 +223,8 @@ pub(crate) struct Writer {
     /// One frame on its way into `round`; reused.
     frame: BytesValue,
     end: End,
+    /// The directory of the log's files.
+    segments: PathBuf,
     /// Whether the active file was detached at the last look.
     was_detached: bool,
     /// The bytes that were written since the free space was measured.
@@ -229,6 +236,7 @@ impl Writer {
         let own_batches = shared.engine.last_index(OWN_GROUP.0).unwrap_or(0);
         Writer {
             end,
+            segments: shared.directory.segments(),
             was_detached: false,
             unmeasured_bytes: 0,
             shared,
@@ -316,13 +324,14 @@ impl Writer {
         self.end.reopen();
         let (_, active) = self.shared.engine.file_span(LogQueue::Append);
         let is_detached = !self.shared.detached_files(active).is_empty();
-        let dir = self.shared.directory.segments();
+        let dir = &self.segments;
         let is_lost = !is_detached && !self.shared.files.detached(active).is_empty();
         if !(self.shared.has_lost_directory).swap(is_lost, Ordering::Relaxed) && is_lost {
             tracing::error!(dir = %dir.display(), "the directory of the log is gone, so its data will not survive a restart; save a backup before the process stops");
             // Without its directory, the disk can no longer be measured.
             if let Some(watcher) = self.shared.space.watcher.get() {
                 watcher.wake_by_ref();
+                std::thread::sleep(LOSS_NOTICE_TIME);
             }
         }
         // One look is not enough, because the whole directory may be in the middle of its deletion.
@@ -387,6 +396,10 @@ impl Writer {
         self.commit(bytes as u64, batches)?;
         if self.shared.options.sync {
             self.end.record_soon(self.next_round - 1);
+            // A sync also succeeds on a deleted file.
+            if !self.segments.exists() && !self.shared.has_lost_directory.load(Ordering::Relaxed) {
+                self.look();
+            }
         }
         self.shared.queue.written(bytes);
         self.unmeasured_bytes += bytes as u64;

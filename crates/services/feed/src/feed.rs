@@ -126,8 +126,10 @@ pub enum PublishError {
     /// The request is too old for duplicate detection: an earlier attempt may have been published.
     #[error("the request is too old to tell whether it was carried out")]
     Forgotten,
-    /// The group has stopped meanwhile: the messages may or may not be published.
-    #[error("the member has stopped meanwhile; the messages may or may not be published")]
+    /// The group has stopped or lost its directory meanwhile: the messages may or may not be published.
+    #[error(
+        "the member has stopped or lost its directory; the messages may or may not be published"
+    )]
     Unknown,
     /// The group has stopped. Nothing happened.
     #[error("the group has stopped")]
@@ -409,6 +411,8 @@ impl Feed {
             // Without an answer, the group has stopped, or the same request was made again and waits in this one's place.
             let answer = waiting.await.unwrap_or(Some(Err(PublishError::Unknown)));
             match end_as(span, answer.transpose(), PublishError::error_type)? {
+                // This sync may have been the first to show the loss.
+                Some(_) if self.0.node.lacks_directory() => return Err(PublishError::Unknown),
                 Some(first) => {
                     let member = self.0.shared.state.lock().name();
                     return Ok(Published { member, first });

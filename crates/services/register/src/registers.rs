@@ -257,6 +257,8 @@ impl Registers {
         let span = crate::spans::paxos(self.id());
         let verdict = self.submit(&key, command, bytes, &span).await;
         match end_as(span, verdict, error_type)? {
+            // The proposal's own sync may have been the first to show the loss.
+            _ if self.0.node.lacks_directory() => Err(RegisterError::Unknown),
             Some(held) if held == proposed => Ok(Held::Proposed),
             Some(held) => Ok(Held::Other(held.into())),
             // Only a read is answered so.

@@ -3,7 +3,7 @@
 use crate::node::{DiskFull, NoRoom, Select};
 use crate::replica::NotReady;
 use crate::stored::{Store, StoredReplica};
-use crate::{Replica, StateMachine};
+use crate::{Replica, RequestError, StateMachine};
 
 impl<S: StateMachine> Replica<S> {
     /// Checks that the leader and a majority of the voters have disk space and memory. Call it before you accept a command
@@ -41,6 +41,12 @@ impl<S: StateMachine> Replica<S> {
         let members = self.0.shared.members().borrow().members.clone();
         self.node().check_voters(None, &members.voters, lost)?;
         self.node().check_voters(None, &members.outgoing, lost)
+    }
+
+    /// [`Replica::check_directories`] before an acknowledgement. The command's own sync may be the first to show the loss.
+    #[inline]
+    pub(super) fn check_kept(&self) -> Result<(), RequestError> {
+        (self.check_directories()).map_err(|why| RequestError::Unknown(Some(why)))
     }
 
     fn check_voters<E>(&self, select: Select<E>) -> Result<(), E> {

@@ -189,6 +189,20 @@ async fn commands_need_a_majority_that_has_its_directories() {
 }
 
 #[simulated(flavor = "current_thread")]
+async fn the_first_command_after_the_loss_of_a_majority_of_directories_is_not_acknowledged() {
+    for (asked, deleted) in [(0, &NODES[..]), (1, &NODES[..]), (0, &NODES[1..])] {
+        let cluster = start(1).await;
+        assert_eq!(cluster[NODES[asked]].apply(1).await, Ok(1));
+        for id in deleted {
+            std::fs::remove_dir_all(&cluster.node(*id).options().data).unwrap();
+        }
+        let answer = cluster[NODES[asked]].apply(1).await;
+        assert!(answer.is_err(), "{asked} {deleted:?}");
+        cluster[NODES[asked]].query(()).await.unwrap();
+    }
+}
+
+#[simulated(flavor = "current_thread")]
 async fn a_leader_whose_state_differs_hands_over_and_is_not_chosen_again() {
     let (cluster, differing) = (start(2).await, NODES[0]);
     NODES

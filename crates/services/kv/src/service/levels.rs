@@ -378,6 +378,10 @@ impl Levels for LevelsService {
         let (before, written) = join(before, available.write(write, bytes)).await;
         token.spaces = token.spaces.max(space.id);
         let written = end_as(span, written, error_type)?;
+        // This write's sync may have been the first to show the loss.
+        if self.kv.replica.node().lacks_directory() {
+            return Err(Status::aborted("a data directory is gone"));
+        }
         token.written.vector.merge(&written);
         Ok(Response::new(proto::WriteAvailableResponse {
             token: Some((&token).into()),

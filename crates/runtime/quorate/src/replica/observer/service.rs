@@ -255,6 +255,7 @@ where
         let answer = relay.settle(&command, write.command.len(), &mut was_taken);
         match answer.await? {
             Answer::Written(Outcome::Expired) if !was_taken => Ok(Reply::Expired(Empty {})),
+            _ if self.replica.check_kept().is_err() => Err(SubmitError::Unknown),
             answer => {
                 if !matches!(answer, Answer::Written(Outcome::Applied(_))) {
                     self.progress.notify_waiters();

@@ -152,7 +152,8 @@ where
             true => SubmitError::Unknown,
             false => NO_LEADER,
         };
-        (result.unwrap_or(Err(late))).map_err(|error| self.explain(error))
+        let answer = (result.unwrap_or(Err(late))).map_err(|error| self.explain(error))?;
+        self.check_kept().map(|()| answer)
     }
 
     /// Waits for `request`. Returns `None` after a request timeout in which `progress` has not changed, or at whose end

@@ -129,13 +129,13 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
             Box::new(OnDrop(move || _ = shared.withdraw(request, shared.id)))
         });
         // The receiver is dropped first, because only a command that nobody awaits is withdrawn.
-        let waiting = (answer, withdrawal);
+        let (waiting, replica) = ((answer, withdrawal), self.0.clone());
         Ok(async move {
             let mut waiting = waiting;
             let verdict = (&mut waiting.0).await.unwrap_or(Err(SubmitError::Unknown));
             span.answered(verdict.as_ref().err());
             match verdict? {
-                Answer::Written(outcome) => Ok(outcome),
+                Answer::Written(outcome) => replica.check_kept().map(|()| outcome),
                 _ => Err(RequestError::Unknown(None)),
             }
         })

@@ -155,7 +155,7 @@ impl<S: Store> StoredReplica<S> {
                 verdict
             };
             let error = match settled {
-                Some(Ok(Answer::Written(outcome))) => return Ok(outcome),
+                Some(Ok(Answer::Written(outcome))) => return log.check_kept().map(|()| outcome),
                 Some(Ok(_)) => SubmitError::Unknown,
                 Some(Err(error)) => error,
                 None if *taken => break SubmitError::Unknown,
