@@ -213,6 +213,19 @@ impl<M: Machine> Host<M> {
         self.queue.synced(records, env);
     }
 
+    /// [`Host::synced`] for the records of several steps. It stops at the first step that has promised the node a message
+    /// to itself, and returns the number of records that are left. Step that message, and call this again with those.
+    #[must_use]
+    pub fn synced_until_own(&mut self, records: u64, env: &mut impl Environment<M>) -> u64 {
+        let id = self.id();
+        let own = (self.gate().waiting_for_records())
+            .take_while(|(needs, _)| *needs < records)
+            .find(|(_, promise)| matches!(promise, Promise::Send { to, .. } if *to == id));
+        let first = own.map_or(records, |(needs, _)| needs);
+        self.synced(first, env);
+        records - first
+    }
+
     /// See [`EffectQueue::next_own`].
     pub fn next_own(&mut self) -> Option<Event<M>> {
         self.queue.next_own()

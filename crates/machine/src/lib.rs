@@ -131,7 +131,7 @@ pub use quorum::{committed_by_majority, majority};
 pub use repair::{Outline, Piece, Remains, Repair, repair_by_restoring};
 pub use retransmissions::Retransmissions;
 pub use step_log::StepLog;
-pub use timers::{Timers, Turn};
+pub use timers::{OWN_STEPS_MAX, Timers, Turn};
 
 use std::fmt::Debug;
 use std::hash::{Hash, Hasher};
@@ -178,8 +178,8 @@ pub enum Checkpoint {
 /// # What a driver guarantees
 ///
 /// A machine may rely on these rules, and a driver of your own must keep them. [`Host`], [`Timers`] and [`Turn`] do most
-/// of that work. A driver works in *turns*: it takes the events that have arrived, **then** reads its clock, steps those
-/// events, and steps what [`Turn`] yields.
+/// of that work. A driver works in *turns*: it takes the events that have arrived, **then** reads its clock, and steps those
+/// events. It steps what [`Turn::next_own`] yields before each of them, and what [`Turn::next`] yields after the last.
 ///
 /// The disk:
 ///
@@ -193,8 +193,9 @@ pub enum Checkpoint {
 /// Events:
 ///
 /// 4. A command is stepped at most once. A peer's message names its true sender, but may be lost, repeated or reordered.
-/// 5. A running node receives each of its messages to itself once, in their order. Other events may come first; only the
-///    exhaustive search delivers such a message at once.
+/// 5. A running node receives each of its messages to itself once, in their order, and before any other event once the
+///    message is due. So long work must yield with a timer of zero ticks instead. Only a chain of more than 256 such
+///    messages is interrupted, and a search reports that as a violation.
 /// 6. Each turn [has time for](Effects::has_time_for) at least one call of each kind. Work that the machine postpones
 ///    with a timer of zero ticks does not keep its messages and outputs from leaving.
 ///
@@ -312,7 +313,8 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
 
     /// For a protocol that keeps a peer's data only in memory, where a [restore](Machine::restore) or a repair of that peer
     /// cannot see it: the message that makes a node discard this data. The node receives it as the last message of the peer's
-    /// earlier process, before any node answers. The model checker leaves it out, so it must have no other effect.
+    /// earlier process, before any node answers. A search has it in flight like any other, so it must be
+    /// [backed](Machine::backed), and harmless if it is late.
     #[doc(hidden)]
     fn fence_message() -> Option<Self::Message> {
         None

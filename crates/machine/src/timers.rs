@@ -4,9 +4,13 @@ use crate::{Event, Host, Machine};
 use std::ops::Add;
 use std::time::Duration;
 
-/// How often messages to itself and timers of zero ticks alternate within one turn. A machine that batches needs one
-/// round; what a machine does beyond these, it does in the next turn.
+/// How often a turn fires the timers of zero ticks. A machine that batches needs one round; what a machine does beyond
+/// these, it does in the next turn.
 const ROUNDS: usize = 8;
+
+/// The number of messages to itself that a node may step in a row. A search reports a machine that needs more.
+#[doc(hidden)]
+pub const OWN_STEPS_MAX: usize = 256;
 
 /// The armed timers of a machine, each with the moment `I` when it is due.
 ///
@@ -103,43 +107,60 @@ impl<T: Copy + Eq, I: Copy + Ord> Timers<T, I> {
     }
 }
 
-/// The rest of a node's turn after its queued events: the timers that are due, then its messages to itself and timers
-/// of zero ticks, until there are none. The number of rounds is limited, so that a machine which never stops cannot
-/// keep the turn.
+/// The events of a node's turn that do not come from its inbox: its messages to itself, the timers that are due, and timers
+/// of zero ticks. Their numbers are limited, so that a machine which never stops cannot keep the turn.
 ///
-/// Events go first: a node that was late must not call an election because the heartbeat that it has already received
-/// was still in its inbox.
+/// The inbox goes before the timers: a node that was late must not call an election because the heartbeat that it has
+/// already received was still in its inbox.
 #[derive(Debug)]
 pub struct Turn<I> {
     now: I,
     phase: Phase,
+    /// The steps that are left for messages to itself, counted since there were none.
+    own_steps: Option<usize>,
 }
 
 #[derive(Debug)]
 enum Phase {
     /// Timers that may still fire because they are due: each at most once, even if ticks had no length.
     Due(usize),
-    /// Rounds that are left, and messages to itself in this one.
-    Own(usize, usize),
-    /// Rounds that are left, and timers of zero ticks in this one.
+    /// Rounds that are left after this one, and timers of zero ticks in this one.
     Zero(usize, usize),
 }
 
 impl<I: Copy + Ord> Turn<I> {
-    /// The rest of a turn at `now`, which must be read from the clock after the turn's last event was taken.
+    /// A turn at `now`, which must be read from the clock after the turn's last event was taken.
     pub fn new<T>(now: I, timers: &Timers<T, I>) -> Self {
         Turn {
             now,
             phase: Phase::Due(timers.armed.len()),
+            own_steps: None,
         }
     }
 
-    /// The next event, to be stepped before the one after it is asked for; `None` at the end of the turn.
+    /// The node's next message to itself. A driver steps all of these before each event of its inbox.
+    #[inline]
+    pub fn next_own<M: Machine>(&mut self, host: &mut Host<M>) -> Option<Event<M>> {
+        let waiting = host.own().len();
+        if waiting == 0 {
+            self.own_steps = None;
+            return None;
+        }
+        let steps = (self.own_steps).get_or_insert(waiting - 1 + OWN_STEPS_MAX);
+        *steps = steps.checked_sub(1)?;
+        host.next_own()
+    }
+
+    /// The next event after those of the inbox, to be stepped before the one after it is asked for; `None` at the end of
+    /// the turn.
     pub fn next<M: Machine>(
         &mut self,
         host: &mut Host<M>,
         timers: &mut Timers<M::Timer, I>,
     ) -> Option<Event<M>> {
+        if let Some(own) = self.next_own(host) {
+            return Some(own);
+        }
         loop {
             match self.phase {
                 Phase::Due(left) => {
@@ -149,18 +170,7 @@ impl<I: Copy + Ord> Turn<I> {
                         self.phase = Phase::Due(left - 1);
                         return Some(Event::Timeout(timer));
                     }
-                    self.phase = Phase::Own(ROUNDS, host.own().len());
-                }
-                Phase::Own(rounds, 0) => {
-                    if host.own().len() > 0 {
-                        self.phase = next_round(rounds, host, timers)?;
-                    } else {
-                        self.phase = Phase::Zero(rounds, timers.zeros());
-                    }
-                }
-                Phase::Own(rounds, left) => {
-                    self.phase = Phase::Own(rounds, left - 1);
-                    return host.next_own();
+                    self.phase = Phase::Zero(ROUNDS - 1, timers.zeros());
                 }
                 Phase::Zero(rounds, left) => {
                     if left > 0
@@ -169,20 +179,12 @@ impl<I: Copy + Ord> Turn<I> {
                         self.phase = Phase::Zero(rounds, left - 1);
                         return Some(Event::Timeout(timer));
                     }
-                    self.phase = next_round(rounds, host, timers)?;
+                    let zeros = Some(timers.zeros()).filter(|zeros| *zeros > 0)?;
+                    self.phase = Phase::Zero(rounds.checked_sub(1)?, zeros);
                 }
             }
         }
     }
-}
-
-fn next_round<M: Machine, I: Copy + Ord>(
-    rounds: usize,
-    host: &Host<M>,
-    timers: &Timers<M::Timer, I>,
-) -> Option<Phase> {
-    let more = rounds > 1 && (host.own().len() > 0 || timers.zeros() > 0);
-    more.then(|| Phase::Own(rounds - 1, host.own().len()))
 }
 
 #[cfg(test)]
@@ -218,7 +220,7 @@ mod tests {
         assert!(!timers.is_armed('a'));
     }
 
-    /// Whatever fires, it tells itself so; at every message it arms a timer of zero ticks.
+    /// Whatever fires, it tells itself so; at every message it arms a timer of zero ticks. It repeats [`ECHO`] for ever.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     struct Restless;
 
@@ -240,8 +242,8 @@ mod tests {
         fn step(&mut self, (): &(), event: Event<Self>, fx: &mut Effects<Self>) {
             match event {
                 Event::Timeout(timer) => fx.send(ME, timer),
+                Event::Command(()) | Event::Receive { message: ECHO, .. } => fx.send(ME, ECHO),
                 Event::Receive { message, .. } => fx.arm(message, 0..=0),
-                Event::Command(()) => {}
             }
         }
 
@@ -251,6 +253,7 @@ mod tests {
     }
 
     const ME: NodeId = NodeId(1);
+    const ECHO: u8 = 9;
 
     struct Armed(Timers<u8, u32>);
 
@@ -283,8 +286,22 @@ mod tests {
             message: 1,
         };
         assert_eq!(events[..3], [Event::Timeout(1), told, Event::Timeout(1)]);
-        assert_eq!(events.len(), 1 + 2 * ROUNDS);
+        assert_eq!(events.len(), 2 + 2 * ROUNDS);
         assert!(armed.0.is_armed(2), "it is not due yet");
-        assert_eq!(host.own().len(), 1, "the next turn goes on");
+        assert_eq!(armed.0.zeros(), 1, "the next turn goes on");
+    }
+
+    #[test]
+    fn endless_messages_to_itself_do_not_keep_a_timer_from_firing() {
+        let (mut armed, mut fx) = (Armed(Timers::default()), Effects::new());
+        let mut host = Host::start(ME, &(), &(), &mut armed);
+        armed.0.arm(1, Some(10));
+        host.step(&(), Event::Command(()), &mut fx, &mut armed);
+        let (mut turn, mut events) = (Turn::new(10, &armed.0), Vec::new());
+        while let Some(event) = turn.next(&mut host, &mut armed.0) {
+            events.push(event.clone());
+            host.step(&(), event, &mut fx, &mut armed);
+        }
+        assert_eq!(events[OWN_STEPS_MAX..], [Event::Timeout(1)]);
     }
 }

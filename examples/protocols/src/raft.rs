@@ -137,7 +137,10 @@ pub fn run(me: NodeId, members: Members, dir: PathBuf, mut lines: Lines) -> Resu
             events.push(Event::Receive { from, message });
         }
         let (mut new, mut turn) = (events.drain(..), Turn::new(Instant::now(), &io.timers));
-        while let Some(event) = new.next().or_else(|| turn.next(&mut host, &mut io.timers)) {
+        while let Some(event) = (turn.next_own(&mut host))
+            .or_else(|| new.next())
+            .or_else(|| turn.next(&mut host, &mut io.timers))
+        {
             host.step(&config, event, &mut fx, &mut io);
             host.synced(host.gate().unsynced(), &mut io); // `write` has synced the records.
         }

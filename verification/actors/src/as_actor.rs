@@ -6,7 +6,7 @@
 
 use crate::NodeMessage;
 use crate::message::arbitrary_order;
-use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, Ticks};
+use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, OWN_STEPS_MAX, Ticks};
 use stateright::actor::{Actor, Id, Out, model_timeout};
 use std::any::Any;
 use std::borrow::Cow;
@@ -16,10 +16,6 @@ use std::fmt::{self, Debug};
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-
-/// The messages that a node may send to itself within one step. A machine that needs more would keep a real node busy
-/// for ever.
-const OWN_MESSAGES_MAX: usize = 256;
 
 type Recipient<M> = Arc<dyn Fn(&<M as Machine>::Output) -> Option<Id> + Send + Sync>;
 
@@ -188,8 +184,8 @@ impl<M: Machine> AsActor<M> {
         let mut steps = 0;
         while let Some(event) = next {
             steps += 1;
-            if steps > OWN_MESSAGES_MAX {
-                let reason = format!("sent itself more than {OWN_MESSAGES_MAX} messages in a step");
+            if steps > OWN_STEPS_MAX {
+                let reason = format!("sent itself more than {OWN_STEPS_MAX} messages in a step");
                 return NodeState::Failed(reason.into());
             }
             let mut env = self.environment(&mut node.timers, &mut node.unsynced, out);

@@ -5,8 +5,8 @@
 //! follows from the log, the machine and its [`EffectQueue`]:
 //!
 //! - Each batch of records that a step persisted becomes durable in a step of its own, [`Action::Sync`].
-//! - A message to itself that a sync makes due is handled in that step, as in the specification. The driver first
-//!   handles the other events of its turn; so here the sync comes later, when the log has the message. No other member
+//! - A message to itself that a sync makes due is handled in that step, as in the specification. In logs of 0.9,
+//!   other events of the turn can come first; the sync is then moved to where the log has the message. No other member
 //!   can observe this: the messages that the sync released were sent at the end of the turn in any case.
 //! - Where a log ends and another begins there was a crash (to the other members, a clean shutdown is a crash too).
 //!   Records that the next start found durable, but the log did not yet list as durable, became durable before the

@@ -1,8 +1,8 @@
 //! The simulated world: what each event in virtual time does.
 //!
 //! A node works in turns, by the rules of the production driver: it learns what has become durable, takes
-//! the events before it, fires the timers that are due, then its messages to itself and timers of zero
-//! ticks, hands its records to the disk, and sends what is due. All effects pass through the same
+//! the events before it, fires the timers that are due, then those of zero ticks, hands its records to the
+//! disk, and sends what is due. It steps a message to itself before any other event. All effects pass through the same
 //! [`Gate`](quorate_machine::Gate). What a step releases is judged with the step, before the next event.
 
 pub(crate) mod aimed;
@@ -472,10 +472,15 @@ impl<S: Subject> World<S> {
         if paused {
             return Ok(());
         }
-        let synced = std::mem::take(&mut up.synced);
+        let mut synced = std::mem::take(&mut up.synced);
+        let mut turn = Turn::new(Moment(self.now), &up.turn.timers);
         self.begin_turn(node, synced);
-        if synced > 0 {
-            self.with(node, |host, _, _, env| host.synced(synced, env));
+        while synced > 0 {
+            self.step_own(node, &mut turn)?;
+            let records = std::mem::take(&mut synced);
+            self.with(node, |host, _, _, env| {
+                synced = host.synced_until_own(records, env);
+            });
             self.release(node)?;
         }
         let events = if room {
@@ -484,6 +489,7 @@ impl<S: Subject> World<S> {
             0
         };
         for _ in 0..events {
+            self.step_own(node, &mut turn)?;
             if let Some((event, origin)) = self.take(node, |up| up.inbox.pop_front()) {
                 self.step(node, event, origin)?;
             }
@@ -493,7 +499,6 @@ impl<S: Subject> World<S> {
         };
         let before = (self.nodes[node].disk.waiting(), up.turn.sent.len());
         let has_timeout = up.turn.timers.earliest().is_some_and(|at| at.0 <= self.now);
-        let mut turn = Turn::new(Moment(self.now), &up.turn.timers);
         while let Some(event) = self.take(node, |up| turn.next(&mut up.host, &mut up.turn.timers)) {
             self.step(node, event, 0)?;
         }
@@ -508,6 +513,13 @@ impl<S: Subject> World<S> {
         }
         self.compact(node)?;
         self.leave(node)
+    }
+
+    fn step_own(&mut self, node: usize, turn: &mut Turn<Moment>) -> Step {
+        while let Some(own) = self.take(node, |up| turn.next_own(&mut up.host)) {
+            self.step(node, own, 0)?;
+        }
+        Ok(())
     }
 
     fn count(&self, node: usize, of: impl Fn(&Up<S::Machine>) -> usize) -> usize {

@@ -325,8 +325,10 @@ where
         }
         self.network.unregister(self.config.group);
         self.inbox.close();
-        while let Some(records) = self.syncs.finish().await {
-            self.synced(records);
+        while let Some(mut records) = self.syncs.finish().await {
+            while records > 0 {
+                records = self.synced(records);
+            }
         }
         self.leave();
         self.append();
@@ -434,11 +436,17 @@ where
         let (config, timers) = (&self.machine_config, &mut self.turn.timers);
         self.delays
             .begin_turn(self.turn.now, delayed, records, &self.host, config, timers);
-        self.synced(records);
+        let mut records = self.synced(records);
 
         self.take_events();
+        let mut turn = Turn::new(self.turn.now, &self.turn.timers);
+        while records > 0 {
+            self.step_own(&mut turn);
+            records = self.synced(records);
+        }
         let mut events = std::mem::take(&mut self.events);
         for waiting in events.drain(..) {
+            self.step_own(&mut turn);
             match waiting {
                 Waiting::Event { event, .. } if !self.admits(&event) => {}
                 Waiting::Event { event, encoded } => {
@@ -446,7 +454,7 @@ where
                     self.step_observed(event);
                     self.turn.received = Bytes::new();
                 }
-                Waiting::Commands => self.step_commands(),
+                Waiting::Commands => self.step_commands(&mut turn),
                 Waiting::Observe(observer) => self.observer = Some(observer),
                 Waiting::Rest(policy) => self.resting.policy = Some(policy),
                 Waiting::Filter(filter) => self.filters = vec![filter],
@@ -464,7 +472,6 @@ where
         }
         self.events = events;
 
-        let mut turn = Turn::new(self.turn.now, &self.turn.timers);
         while let Some(event) = turn.next(&mut self.host, &mut self.turn.timers) {
             match event {
                 Event::Timeout(timer) if let Some(due) = self.restart(timer) => {
@@ -526,16 +533,18 @@ where
         self.turn.armings.restart(timer, now, own, slow, waits_for)
     }
 
-    /// The oldest `records` in flight have become durable: releases what was waiting for them.
-    fn synced(&mut self, records: u64) {
+    /// The oldest `records` in flight have become durable: releases what was waiting for them, up to a message to this node.
+    /// Returns the records that are left.
+    fn synced(&mut self, records: u64) -> u64 {
         if records == 0 {
-            return;
+            return 0;
         }
+        let left = self.host.synced_until_own(records, &mut self.turn);
         if let Some(recorder) = &mut self.turn.recorder {
-            recorder.durable(self.syncs.collected());
+            recorder.durable(self.syncs.collected() - left);
         }
-        self.host.synced(records, &mut self.turn);
         self.release();
+        left
     }
 
     /// Releases the batches before a checkpoint that is durable.
@@ -622,14 +631,22 @@ where
     }
 
     /// Steps the batch of commands that this turn has taken.
-    fn step_commands(&mut self) {
+    fn step_commands(&mut self, turn: &mut Turn<Instant>) {
         let mut commands = std::mem::take(&mut self.commands);
         for command in commands.drain(..) {
             self.step(Event::Command(command));
+            self.step_own(turn);
         }
         // A burst must not keep its memory for ever.
         commands.shrink_to(self.config.turn);
         self.commands = commands;
+    }
+
+    #[inline]
+    fn step_own(&mut self, turn: &mut Turn<Instant>) {
+        while let Some(event) = turn.next_own(&mut self.host) {
+            self.step_observed(event);
+        }
     }
 
     fn step_observed(&mut self, event: Event<M>) {

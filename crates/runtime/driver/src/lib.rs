@@ -15,8 +15,9 @@
 //! 1. Promises whose records have become durable since the last turn are released.
 //! 2. Up to [`DriverConfig::turn`] events from peers and clients are taken, and the clock is read. The events are
 //!    stepped, then the timers that are due. Machines [rely on](quorate_machine::Machine#what-a-driver-guarantees) this order.
-//! 3. Messages that the machine sends to itself are stepped, and timers of zero ticks fire, until
-//!    there are none; but only so often, so that a machine which never stops cannot keep the turn.
+//!    A message of the machine to itself is stepped as soon as it is due.
+//! 3. Timers of zero ticks fire until there are none; but only so often, so that a machine which never stops cannot keep
+//!    the turn.
 //! 4. The messages and outputs that are due are released. If there are messages, the driver lets the connections write
 //!    them. Then all records of the turn go to the log as one atomic batch.
 //!

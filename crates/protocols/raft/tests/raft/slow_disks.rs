@@ -121,11 +121,11 @@ impl Member {
         self.host.synced(synced, &mut self.env);
         let mut fx = Effects::new();
         let (host, env) = (&mut self.host, &mut self.env);
-        while let Some((_, event)) = self.inbox.pop_front_if(|(at, _)| *at <= now) {
-            host.step(&self.config, event, &mut fx, env);
-        }
         let mut turn = Turn::new(time, &env.timers);
-        while let Some(event) = turn.next(host, &mut env.timers) {
+        while let Some(event) = (turn.next_own(host))
+            .or_else(|| Some(self.inbox.pop_front_if(|(at, _)| *at <= now)?.1))
+            .or_else(|| turn.next(host, &mut env.timers))
+        {
             host.step(&self.config, event, &mut fx, env);
         }
         if self.syncing.is_none() && env.written > 0 {

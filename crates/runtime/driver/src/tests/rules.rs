@@ -76,7 +76,7 @@ impl Node {
         let command = match message {
             Message::Gather(number) => Command::Gather(number),
             Message::Arm(ticks) => Command::Arm(ticks),
-            Message::Ping(_) | Message::Pong(_) => unreachable!("no command is equivalent"),
+            _ => unreachable!("no command is equivalent"),
         };
         let (handle, network) = (self.handle.clone(), self.network.clone());
         match way {
@@ -161,8 +161,7 @@ async fn a_timer_counts_from_the_arrival_of_its_event_and_fires_once() {
 
 #[tokio::test(start_paused = true)]
 async fn an_event_that_has_arrived_in_time_replaces_the_timer_of_a_late_driver() {
-    // A message to itself is stepped after the timers that are due.
-    for way in WAYS.into_iter().filter(|way| *way != Way::FromItself) {
+    for way in WAYS {
         let mut node = Node::for_moment(Moment::Idle).await;
         node.submit([Command::Arm(5)]).await;
         let arrive = node.prepare(way, Message::Arm(100)).await;
@@ -172,6 +171,41 @@ async fn an_event_that_has_arrived_in_time_replaces_the_timer_of_a_late_driver()
         advance(101 * TICK).await;
         assert_eq!(node.timeouts().await, [Output::Alarm], "{way:?}");
     }
+}
+
+/// A search has no other order.
+#[tokio::test(start_paused = true)]
+async fn a_message_to_itself_is_stepped_before_the_next_event() {
+    for way in WAYS.into_iter().filter(|way| *way != Way::FromItself) {
+        let mut node = Node::for_moment(Moment::Idle).await;
+        let synced = node.prepare(Way::FromItself, Message::Arm(1)).await;
+        let arrive = node.prepare(way, Message::Arm(100)).await;
+        arrive();
+        synced();
+        settle().await;
+        advance(2 * TICK).await;
+        assert_eq!(node.timeouts().await, [], "{way:?}");
+    }
+    for submit in [Handle::try_submit, Handle::try_submit_in_batch] {
+        let mut node = Node::for_moment(Moment::Idle).await;
+        node.told();
+        submit(&node.handle, Command::PingNow(ME.0)).unwrap();
+        submit(&node.handle, Command::TellNow).unwrap();
+        settle().await;
+        let (ping, pong) = (Output::Pinged(ME, 0), Output::Ponged(ME, 0));
+        assert_eq!(node.told(), [ping, pong, Output::Sum(0)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_to_itself_is_stepped_before_the_promises_of_later_steps_leave() {
+    let mut node = Node::for_moment(Moment::Idle).await;
+    node.told();
+    let own = Command::AddAndSend(Message::Alert, ME.0);
+    node.submit([own, Command::Add(1)]).await;
+    node.disk.sync();
+    settle().await;
+    assert_eq!(node.told(), [Output::Alarm, Output::Sum(1)]);
 }
 
 /// A lease must not outlast the promises that its request has caused.

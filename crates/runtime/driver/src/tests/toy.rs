@@ -58,6 +58,8 @@ pub(super) enum Message {
     Gather(u64),
     /// Like [`Command::Arm`].
     Arm(u32),
+    /// Outputs an alarm without waiting for the disk.
+    Alert,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -129,6 +131,7 @@ impl Machine for Toy {
                 Message::Pong(number) => fx.output(Output::Ponged(from, number)),
                 Message::Gather(number) => self.command(Command::Gather(number), fx),
                 Message::Arm(ticks) => self.command(Command::Arm(ticks), fx),
+                Message::Alert => fx.output_before_sync(Output::Alarm),
             },
             Event::Timeout(Timer::Gather) => {
                 fx.output(Output::Gathered(self.gathered.len()));
