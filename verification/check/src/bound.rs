@@ -46,6 +46,15 @@ pub enum BoundError {
 ///
 /// See [`BoundError`]. Some tasks may have been changed by then.
 pub fn set_bound(all: &mut [Checks], name: &str, limit: u64) -> Result<(), BoundError> {
+    change_bound(all, name, &|_| limit)
+}
+
+/// [`set_bound`] with a limit that depends on each task's present one.
+pub fn change_bound(
+    all: &mut [Checks],
+    name: &str,
+    change: &dyn Fn(u64) -> u64,
+) -> Result<(), BoundError> {
     let wanted = slug(name);
     let (mut known, mut is_set) = (Vec::new(), false);
     for checks in all {
@@ -54,11 +63,12 @@ pub fn set_bound(all: &mut [Checks], name: &str, limit: u64) -> Result<(), Bound
         for task in searches.filter(|task| task.simulation().is_none()) {
             // A plain model lists its depth only once that has a limit.
             if wanted == DEPTH && task.within().is_empty() {
-                task.set_bound(DEPTH, limit);
+                task.set_bound(DEPTH, change(u64::MAX));
             }
             for bound in task.within() {
                 let short = slug(&bound.name);
                 if is_name_of(&wanted, &short) {
+                    let limit = change(bound.limit);
                     if bound.limit != limit && !task.set_bound(&bound.name, limit) {
                         return Err(BoundError::Refused {
                             name: bound.name,

@@ -87,9 +87,9 @@ pub use actors::{ActorCounts, ActorSelection};
 pub use assumptions::assumptions;
 #[doc(hidden)]
 pub use assumptions::with_remedy;
-#[doc(hidden)]
-pub use bound::has_bound;
 pub use bound::{BoundError, set_bound};
+#[doc(hidden)]
+pub use bound::{change_bound, has_bound};
 pub use checkpoints::use_checkpoints;
 #[doc(hidden)]
 pub use checks::PLAYGROUND;

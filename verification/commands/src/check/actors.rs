@@ -51,6 +51,11 @@ impl CheckArgs {
                 false => Err(Failure::Usage("--network needs --engine actors".to_owned())),
             };
         }
+        // This engine gets its bounds twice: before it measures the configurations, and with all other checks.
+        if self.bounds.adds() {
+            let text = "--engine actors needs --bound with = instead of +=";
+            return Err(Failure::Usage(text.to_owned()));
+        }
         let name = checks.name().to_owned();
         let source = || {
             let mut all = protocols(self.scope.into()).into_iter();

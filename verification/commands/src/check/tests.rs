@@ -369,6 +369,10 @@ fn bounds_are_changed_by_name() {
             && table.contains("  cut off by: crashes "),
         "{table}"
     );
+    let added = runs_of(&["--bound", "events-seen+=2"], &protocols).unwrap();
+    let table = Table(&added).to_string();
+    assert!(table.contains("events seen: 3"), "{table}");
+    assert!(runs_of(&["--bound", "crashes+=1", "--engine", "actors"], &protocols).is_err());
     for (bound, expected) in [
         (
             "views=2",
