@@ -59,7 +59,7 @@ fn rank(note: &Note) -> u8 {
         Note::Other(text) if text == DIFFERENT_FAULTS => 3,
         Note::IntactDisks | Note::NoLostDisks | Note::NoDamagedRecords | Note::OneLostDisk => 3,
         // Nearly every check makes these.
-        Note::FairScheduling | Note::DefaultDrift | Note::BoundedQueues | Note::OwnMessages => 4,
+        Note::FairScheduling | Note::DefaultDrift | Note::BoundedQueues => 4,
         // This one only adds runs.
         Note::NoDurations => 5,
         Note::Other(text) if text == OTHERS => 6,
@@ -84,6 +84,7 @@ pub fn with_remedy(note: &Note, engine: Engine) -> String {
         (Note::IntactDisks, Engine::Safety) => "`losing_disks`, `damaging_records`",
         (Note::NoLostDisks, Engine::Safety) => "`losing_disks`",
         (Note::NoDamagedRecords, Engine::Safety) => "`damaging_records`",
+        (Note::NoLostDisks | Note::NoDamagedRecords, Engine::Liveness) => "`assume_intact_disks`",
         (Note::BoundedQueues | Note::CutOff | Note::OverfullCutOff, _) => "--bound",
         _ => return note.to_string(),
     };
@@ -197,10 +198,7 @@ fn is_always_listed(premise: &Note) -> bool {
 
 /// Whether every search makes this assumption, although only those to which it matters have the note.
 fn is_of_every_search(premise: &Note) -> bool {
-    matches!(
-        premise,
-        Note::OwnMessages | Note::NoDurations | Note::BoundedQueues
-    )
+    matches!(premise, Note::NoDurations | Note::BoundedQueues)
 }
 
 impl Run {

@@ -22,8 +22,11 @@ const TIMEOUT_VARIABLE: &str = "QUORATE_CHECK_TIMEOUT";
 /// Time between two lines of progress.
 const PROGRESS_SECONDS: u64 = 5;
 
+/// Gives a test up to 20 scrambled and 40 aimed runs.
+const STEP_BUDGET: u64 = 80_000;
+
 /// Checks the protocol that `make` returns with every engine, as [`Checks::protocol`] does, within the limits of
-/// [`Settings::for_tests`].
+/// [`Settings::for_tests`]. The simulation has a [budget](Checks::step_budget) of 80 000 steps.
 ///
 /// ```no_run
 /// # use quorate_machine::{Effects, Event, Machine, NodeId};
@@ -161,7 +164,8 @@ fn check_in<P: Protocol>(
     let checks = || {
         let make = Arc::clone(&make);
         // A search in a test has a time limit, so its speed matters even without optimisation.
-        Checks::new(&title).protocol_as(move || make(), LivenessSearch::typed)
+        let checks = Checks::new(&title).protocol_as(move || make(), LivenessSearch::typed);
+        checks.step_budget(STEP_BUDGET)
     };
     replay_and_check(folder, settings, &checks)
 }

@@ -21,7 +21,7 @@ use quorate_model::reads::Reads;
 use quorate_model::{
     Envelope, Expectation, Liveness, Node, Property, Protocol, Request, RunModel, State,
 };
-use quorate_simulator::fault::Kind;
+use quorate_simulator::fault::{Kind, OmittedFault};
 use quorate_simulator::{
     Counts, Goal, Happened, Random, Subject, Time, TimerOrder, Trials, View, Violation, Wake,
     draw_core,
@@ -722,6 +722,10 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
 
     fn timer_order(&self) -> TimerOrder {
         faults::timer_order(&self.protocol)
+    }
+
+    fn omitted_faults(&self) -> Vec<OmittedFault> {
+        self.stated_but_impossible()
     }
 
     fn model(self) -> Option<RunModel> {

@@ -456,6 +456,7 @@ impl Task for SimulationTask {
         // The searches of `Checks::protocol` have the same statement, and cover it or are undecided themselves.
         if has_passed && !self.is_short && self.link.is_none() {
             judgement.require_crashes(&campaign);
+            judgement.require_network_faults(&campaign);
         }
         let mut finding = self.finding(&campaign, settings);
         if let (Verdict::Holds, Some(reason)) = (finding.verdict, judgement.objection()) {

@@ -195,7 +195,7 @@ trait Erasable: Configuration {
 
 impl<P: Protocol> Erasable for P {
     fn limits(&self) -> Vec<Bound> {
-        self.bounds().list(self.nodes().len())
+        self.resolved_bounds().list(self.nodes().len())
     }
 
     fn description(&self) -> String {

@@ -94,7 +94,7 @@ sentences! {
         NoDuplicates = "no message is duplicated",
         /// The bound on crashes is 0.
         NoCrashes = "no node crashes",
-        /// The model can lose disks, but this engine does not.
+        /// The search loses no disk, although it damages records or the model has lost disks.
         NoLostDisks = "no disk is lost",
         /// The model can damage records, but this engine does not.
         NoDamagedRecords = "no record is damaged",
@@ -106,8 +106,6 @@ sentences! {
         StayingDown { nodes: usize } = "all crashed nodes but {nodes} restart",
         /// Fewer nodes can crash than may stay down, so properties that depend on restarts are not decided.
         TooFewCrashes { nodes: usize } = "too few nodes crash to cover `staying_down({nodes})`",
-        /// A search steps a node's message to itself within the step that sends it.
-        OwnMessages = "a node's messages to itself arrive at once",
         /// A search has timers.
         NoDurations = "timers ignore their durations",
         /// A safety search has met a bound on messages in flight, unsynced batches or waiting promises.

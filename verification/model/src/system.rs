@@ -123,7 +123,7 @@ impl<P: Protocol> System<P> {
     /// If the protocol has more properties than there are slots for, which is a few dozen, or two of
     /// the same name.
     pub fn new(protocol: Arc<P>) -> Self {
-        let bounds = protocol.bounds().clone();
+        let bounds = protocol.resolved_bounds();
         System::bounded(protocol, bounds)
     }
 

@@ -242,6 +242,18 @@ impl fmt::Display for Fault {
     }
 }
 
+/// A fault that a model can state, but that the simulator cannot inject.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OmittedFault {
+    /// A crash on links that lose nothing. The simulator drops the messages to a node that is down.
+    CrashWithoutLoss,
+    /// A duplicate on ordered links.
+    OrderedDuplicate,
+    /// A restore or repair that waits for a peer that stays down. The simulator reads that peer's disk.
+    AbsentPeer,
+}
+
 /// A fault and its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Injected {

@@ -46,6 +46,9 @@ pub struct Counts {
     pub messages: u64,
     /// Messages lost by chance.
     pub lost: u64,
+    /// Those of them that a fault has taken from a link between two nodes.
+    #[doc(hidden)]
+    pub lost_between_nodes: u64,
     /// Messages dropped by a partition, one-way or ring fault.
     pub cut: u64,
     /// Messages that came twice.
@@ -77,9 +80,21 @@ impl Counts {
     #[doc(hidden)]
     pub fn left_out(&self) -> Vec<Kind> {
         let mut kinds = Kind::ALL.to_vec();
-        kinds.retain(|kind| self.faults.get(kind).is_none_or(|count| *count == 0));
+        let has_begun = |kind| self.faults.get(&kind).is_some_and(|count| *count > 0);
+        kinds.retain(|kind| !has_begun(*kind) || self.has_missed(*kind));
         kinds.retain(|kind| self.messages > 0 || !kind.needs_network());
         kinds
+    }
+
+    /// Whether faults of this kind have begun and messages were sent, but no message was lost or repeated by them.
+    #[doc(hidden)]
+    pub fn has_missed(&self, kind: Kind) -> bool {
+        let affected = match kind {
+            Kind::Loss => self.lost_between_nodes + self.cut,
+            Kind::Duplication => self.duplicated + self.replayed,
+            _ => return false,
+        };
+        affected == 0 && self.messages > 0 && self.faults.contains_key(&kind)
     }
 
     /// Adds the counts of another run.
@@ -92,6 +107,7 @@ impl Counts {
         self.lost_writes += other.lost_writes;
         self.messages += other.messages;
         self.lost += other.lost;
+        self.lost_between_nodes += other.lost_between_nodes;
         self.cut += other.cut;
         self.duplicated += other.duplicated;
         self.replayed += other.replayed;

@@ -174,6 +174,7 @@ impl Tempo {
                 at = at + Time(1 + random.below(pause * scale));
             }
         }
+        drawn.extend(opening_fault(random).filter(|_| nodes > 1));
         numbered(by_beginning(drawn))
     }
 
@@ -192,6 +193,17 @@ impl Tempo {
         }
         faults
     }
+}
+
+/// A fault for the messages that nodes send when they start, which have left before any other fault begins.
+fn opening_fault(random: &mut Random) -> Option<(Time, Time, Fault)> {
+    let percent = 50 << random.below(2);
+    let fault = match random.below(6) {
+        0 => Fault::Loss(percent),
+        1 => Fault::Duplication(percent),
+        _ => return None,
+    };
+    Some((Time(0), FAULT_MIN, fault))
 }
 
 /// The faults that react to steps, until `end`. Each partition ends within the limit of an outage, however its sides change.

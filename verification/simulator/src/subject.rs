@@ -1,6 +1,6 @@
 //! The interface that a protocol implements to be simulated.
 
-use crate::fault::{Fault, Kind};
+use crate::fault::{Fault, Kind, OmittedFault};
 use crate::node::Node;
 use crate::{Counts, Random, Time, TimerOrder, Trials};
 use quorate_machine::{Effects, Host, Machine, NodeId};
@@ -342,6 +342,12 @@ pub trait Subject {
     #[doc(hidden)]
     fn timer_order(&self) -> TimerOrder {
         TimerOrder::default()
+    }
+
+    /// The faults that the subject's model states, and that no run can have.
+    #[doc(hidden)]
+    fn omitted_faults(&self) -> Vec<OmittedFault> {
+        Vec::new()
     }
 
     /// The model of this subject's run, if there is one.

@@ -363,8 +363,6 @@ impl Task for ActorTask {
         let mut run = self.task.run(settings)?;
         run.part = self.part;
         run.within = Self::applicable(self.network, run.within);
-        // The actors do not record whether a node sends such a message.
-        run.assume(Note::OwnMessages);
         if self.network != ActorNetwork::Unordered && required_network(&run).is_none() {
             withdraw(&mut run, self.network);
         }

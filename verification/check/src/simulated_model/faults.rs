@@ -2,8 +2,8 @@
 
 use super::SimulatedModel;
 use quorate_model::{Protocol, Scenario};
-use quorate_simulator::TimerOrder;
-use quorate_simulator::fault::Kind;
+use quorate_simulator::fault::{Kind, OmittedFault};
+use quorate_simulator::{Subject, TimerOrder};
 use std::any::Any;
 
 pub(super) fn timer_order<P: Protocol>(protocol: &P) -> TimerOrder {
@@ -50,6 +50,34 @@ impl<P: Protocol> SimulatedModel<P> {
     pub fn without_faults(mut self, kinds: impl IntoIterator<Item = Kind>) -> Self {
         self.left_out.extend(kinds);
         self
+    }
+
+    /// The faults that the protocol states and the user has not left out, but that no run can have.
+    pub(super) fn stated_but_impossible(&self) -> Vec<OmittedFault> {
+        let (protocol, bounds) = (&self.protocol, self.protocol.resolved_bounds());
+        let lacks = |kind| self.is_impossible(kind) && !self.left_out.contains(&kind);
+        let crashes =
+            bounds.crashes > 0 && protocol.nodes().iter().any(|id| protocol.may_crash(*id));
+        let waits = self.nodes_staying_down() > 0
+            && (self.loses_disks() || self.damages_records())
+            && self.tolerates(Kind::LostDisk)
+            && protocol.liveness().includes_disk_faults();
+        let faults = [
+            (
+                crashes && lacks(Kind::Crash),
+                OmittedFault::CrashWithoutLoss,
+            ),
+            (
+                bounds.duplications > 0 && lacks(Kind::Duplication),
+                OmittedFault::OrderedDuplicate,
+            ),
+            (waits, OmittedFault::AbsentPeer),
+        ];
+        Vec::from_iter(
+            faults
+                .into_iter()
+                .filter_map(|(is_omitted, fault)| is_omitted.then_some(fault)),
+        )
     }
 
     /// Whether the protocol's links or clocks exclude faults of this kind.

@@ -28,10 +28,11 @@ impl<P: Protocol> Deadlocks<P> {
         protocol: &P,
         counts: &Counts,
     ) -> Result<(), Violation> {
-        let bounds = protocol.bounds();
-        if self.properties.is_empty()
-            || self.has_disk_fault
-            || counts.crashes > bounds.crashes.into()
+        if self.properties.is_empty() || self.has_disk_fault {
+            return Ok(());
+        }
+        let bounds = protocol.resolved_bounds();
+        if counts.crashes > bounds.crashes.into()
             || counts.duplicated + counts.replayed > bounds.duplications.into()
         {
             return Ok(());

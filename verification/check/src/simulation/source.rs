@@ -3,6 +3,7 @@
 use super::timing::Timing;
 use quorate_machine::Machine;
 use quorate_model::RunModel;
+use quorate_simulator::fault::OmittedFault;
 use quorate_simulator::{
     Durations, Encoding, Goal, Plan, Random, RunReport, Subject, TimerOrder, run_measured,
 };
@@ -28,6 +29,7 @@ pub(super) struct Reached {
     pub(super) goals: Vec<Goal>,
     pub(super) durations: Durations,
     pub(super) order: TimerOrder,
+    pub(super) omitted_faults: Vec<OmittedFault>,
 }
 
 pub(super) struct Drawn<F, M: Machine> {
@@ -60,6 +62,7 @@ where
             goals: subject.goals(),
             durations,
             order: subject.timer_order(),
+            omitted_faults: subject.omitted_faults(),
         };
         merge(&self.reached, run);
         report
@@ -97,6 +100,7 @@ fn merge(all: &Mutex<Reached>, run: Reached) {
     }
     all.durations.add(run.durations);
     add_missing(&mut all.order.omitted, run.order.omitted);
+    add_missing(&mut all.omitted_faults, run.omitted_faults);
     all.order.has_own_rule |= run.order.has_own_rule;
 }
 

@@ -9,6 +9,7 @@ use super::source::Reached;
 use crate::{Engine, Evidence, Finding, Task};
 use quorate_model::Verdict;
 use quorate_model::note::Note;
+use quorate_simulator::fault::{Kind, OmittedFault};
 use quorate_simulator::{Campaign, Goal, GoalKind};
 use std::collections::HashSet;
 
@@ -22,6 +23,12 @@ const NOT_SIMULATED: &str = "no simulated run has reached this, and only the sim
 
 /// The remedy for runs in which fewer nodes can crash than may stay down.
 const MORE_CRASHES: &str = "lower that number, or remove `never_crashing`, `ordered_without_losses` or `without_faults([Kind::Crash])`";
+
+/// The remedy for runs in which the faults of the network have met no message.
+const MORE_MESSAGES: &str = "add requests or a `step_budget`, or give the invariants to a search";
+
+/// The runs of a test. Fewer are a bound that the user has chosen, and need not have every fault.
+const RUNS_FOR_ALL_FAULTS: u64 = 100;
 
 /// The configurations and the properties of a protocol's searches.
 #[derive(Clone, Default)]
@@ -71,9 +78,14 @@ impl Searched {
             && invariants.all(|goal| self.covers(goal));
         let is_timed = durations.is_drift_stated && !is_all_searched;
         let untested = is_timed.then(|| timers.untested_drift()).flatten();
+        // The searches of `Checks::protocol` have the same faults, and cover them or are undecided themselves.
+        let mut omitted = reached.omitted_faults.iter().filter(|_| !task.is_short);
+        let omitted = omitted.find(|fault| **fault == OmittedFault::AbsentPeer || !is_all_searched);
         let is_excused = !is_timed && self.parts.contains(&task.part);
         let mut judgement = Judgement {
             untested,
+            omitted: omitted.copied().map(omission),
+            is_all_searched,
             is_idle: is_idle && !is_excused,
             ..Judgement::default()
         };
@@ -111,8 +123,12 @@ impl Searched {
 /// The goals and timers that the runs have not tested, although none of them has failed.
 #[derive(Default)]
 pub(super) struct Judgement {
-    /// The reason why the runs do not test the durations of timers, or the nodes that stay down.
+    /// The reason why the runs do not test the durations of timers, the nodes that stay down, or a fault of the network.
     untested: Option<String>,
+    /// The reason why no run can have a fault that the model states.
+    omitted: Option<&'static str>,
+    /// Whether searches decide all invariants of the runs.
+    is_all_searched: bool,
     is_idle: bool,
     /// The results for the goals that are not left to a search.
     pub(super) findings: Vec<Finding>,
@@ -137,10 +153,24 @@ impl Judgement {
         }
     }
 
+    /// Objects to runs whose network may lose or repeat messages, and has never done so.
+    pub(super) fn require_network_faults(&mut self, campaign: &Campaign) {
+        let kinds = [(Kind::Loss, "lost"), (Kind::Duplication, "repeated")];
+        let mut missed = (kinds.into_iter()).filter(|(kind, _)| campaign.counts.has_missed(*kind));
+        if let Some((_, effect)) = missed.next()
+            && campaign.runs >= RUNS_FOR_ALL_FAULTS
+            && !self.is_all_searched
+        {
+            let reason = format!("no simulated run has {effect} a message\n{MORE_MESSAGES}");
+            self.untested.get_or_insert(reason);
+        }
+    }
+
     /// The reason why the simulation's own property is undecided, if it is.
     pub(super) fn objection(&self) -> Option<String> {
         let idle = || self.is_idle.then(|| NO_STEPS.to_owned());
-        self.untested.clone().or_else(idle)
+        let omitted = || self.omitted.map(str::to_owned);
+        self.untested.clone().or_else(idle).or_else(omitted)
     }
 
     /// Whether further seeds could change a verdict.
@@ -154,6 +184,23 @@ impl Judgement {
         (self.unreached)
             .extend(untested.map(|text| format!("a test of the timers, because {text}")));
         self.unreached
+    }
+}
+
+fn omission(fault: OmittedFault) -> &'static str {
+    match fault {
+        OmittedFault::CrashWithoutLoss => {
+            "the model has crashes, and a simulation of links without losses has none\n\
+             give the invariants to a search, or accept the risk with `without_faults([Kind::Crash])`"
+        }
+        OmittedFault::OrderedDuplicate => {
+            "the model has duplicates, and a simulation of ordered links has none\n\
+             give the invariants to a search, or accept the risk with `without_faults([Kind::Duplication])`"
+        }
+        OmittedFault::AbsentPeer => {
+            "a restore or repair can wait for ever for a node that stays down, but a simulated one does not\n\
+             simulate the two faults in separate models, or accept the risk with `assume_intact_disks()`"
+        }
     }
 }
 

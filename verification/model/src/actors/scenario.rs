@@ -176,7 +176,10 @@ impl<A: ModelActor, C: Send + Sync + 'static, H: ModelHistory> ActorScenario<A, 
     /// Replaces all bounds of the search. Crashes and duplications are then counted over a whole run, and a lost message
     /// of an unordered network stays in flight. The result lists each limit that the `ActorModel` does not have.
     #[must_use]
-    pub fn bounds(self, bounds: Bounds) -> Self {
+    pub fn bounds(self, mut bounds: Bounds) -> Self {
+        if bounds.duplications == Bounds::AS_LINKS_DO {
+            bounds.duplications = duplicates(&self.model.init_network).into();
+        }
         ActorScenario {
             bounds,
             is_bounded: true,

@@ -57,7 +57,7 @@ impl<P: Protocol> LivenessCheck for P {
     }
 
     fn limits(&self) -> Vec<Bound> {
-        self.bounds().list(self.nodes().len())
+        self.resolved_bounds().list(self.nodes().len())
     }
 
     fn declared(&self) -> Declared {

@@ -86,8 +86,6 @@ pub struct Scenario<M: Machine> {
     bounds: Bounds,
     promises_max: usize,
     copies_max: usize,
-    /// The argument of [`Scenario::duplicating`].
-    duplications: Option<u8>,
     is_ordered: bool,
     loses_messages: bool,
     lost_disks: u8,
@@ -164,7 +162,6 @@ impl<M: Machine> Scenario<M> {
             bounds: Bounds::default(),
             promises_max: PROMISES_MAX,
             copies_max: COPIES_MAX,
-            duplications: None,
             is_ordered: false,
             loses_messages: false,
             lost_disks: 0,
@@ -190,23 +187,16 @@ impl<M: Machine> Scenario<M> {
     /// Sets the bounds of the search.
     pub fn bounds(mut self, mut bounds: Bounds) -> Self {
         bounds.own.append(&mut self.bounds.own);
-        self.bounds = bounds;
-        self.with_stated_duplications()
+        if bounds.duplications == Bounds::AS_LINKS_DO {
+            bounds.duplications = self.bounds.duplications;
+        }
+        Scenario { bounds, ..self }
     }
 
-    /// Lets this many messages arrive twice in a run of a search, also on [ordered links](Scenario::ordered). This replaces
+    /// Lets this many messages arrive twice in a run of a search, also on [ordered links](Scenario::ordered). This sets
     /// [`Bounds::duplications`].
     pub fn duplicating(mut self, limit: u8) -> Self {
-        self.duplications = Some(limit);
-        self.with_stated_duplications()
-    }
-
-    fn with_stated_duplications(mut self) -> Self {
-        let own = &mut self.bounds.duplications;
-        let is_unstated = self.is_ordered && *own == Bounds::default().duplications;
-        *own = self
-            .duplications
-            .unwrap_or(if is_unstated { 0 } else { *own });
+        self.bounds.duplications = limit;
         self
     }
 
@@ -231,7 +221,7 @@ impl<M: Machine> Scenario<M> {
     /// Makes the messages from one node to another arrive in the order in which they were sent, as they do over TCP. Any
     /// of them can still be lost, because a connection can break. See [`Protocol::is_ordered`].
     ///
-    /// No message arrives twice, unless [`Scenario::duplicating`] or a higher bound than the default asks for that.
+    /// No message arrives twice, unless [`Scenario::duplicating`] or [`Bounds::duplications`] asks for that.
     pub fn ordered(mut self) -> Self {
         self.bounds.own.retain(|(name, _)| *name != COPIES);
         Scenario {
@@ -239,7 +229,6 @@ impl<M: Machine> Scenario<M> {
             loses_messages: true,
             ..self
         }
-        .with_stated_duplications()
     }
 
     /// [`Scenario::ordered`] on links that lose no message, not even one to a node that is down.

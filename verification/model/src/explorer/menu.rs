@@ -23,7 +23,7 @@ pub(crate) enum Group {
 impl Group {
     /// The group of a safety check: the most severe fault that its search injects.
     pub(super) fn by_faults(protocol: &impl Protocol) -> Self {
-        let bounds = protocol.bounds();
+        let bounds = protocol.resolved_bounds();
         if protocol.lost_disks() > 0 || protocol.damaged_records() > 0 {
             Group::DiskFaults
         } else if bounds.crashes > 0 {

@@ -59,7 +59,7 @@ pub(super) fn heading(protocol: &AnyProtocol) -> Heading {
         main_invariants: invariants.take(MAIN_INVARIANTS_MAX).collect(),
         about: protocol.about(),
         notation: protocol.notation(),
-        bounds: protocol.bounds().list(protocol.nodes().len()),
+        bounds: protocol.resolved_bounds().list(protocol.nodes().len()),
         ..Heading::default()
     }
 }

@@ -100,7 +100,10 @@ pub(super) fn decide<P: Protocol>(
         planned.clone(),
     );
     let engine = move || {
-        let mut live = Live::new(Arc::clone(&protocol), tuning.applied_to(protocol.bounds()));
+        let mut live = Live::new(
+            Arc::clone(&protocol),
+            tuning.applied_to(&protocol.resolved_bounds()),
+        );
         live.system.repeated.activities = Arc::clone(&watch.limits.activities);
         prepare(&mut live);
         let mut covered = search(&live, report, &watch, options, &tuning)?;
@@ -144,7 +147,7 @@ fn planned<P: Protocol>(protocol: &P, tuning: &Tuning) -> LivenessReport {
     if protocol.damaged_records() > 0 {
         assumptions.push(Note::NoDamagedRecords);
     }
-    let bounds = tuning.applied_to(protocol.bounds());
+    let bounds = tuning.applied_to(&protocol.resolved_bounds());
     let unfair = faults::unfair_recoveries(protocol, &liveness);
     assumptions.extend(faults::restart_notes(protocol, &bounds, &unfair));
     assumptions.extend(faults::notes(protocol, &bounds));
@@ -211,7 +214,8 @@ fn search<P: Protocol>(
         properties,
         ..planned
     };
-    let report = watch.completed(report, explored.size(), explored.bounded(), explored.stop());
+    let is_bounded = explored.bounded() && live.has_met_bound.get();
+    let report = watch.completed(report, explored.size(), is_bounded, explored.stop());
     Ok(Covered {
         coverage: observed.coverage,
         ..Covered::from(report)

@@ -6,7 +6,7 @@ use super::report::LivenessFinding;
 use crate::note;
 use crate::report::trace::Cycle;
 use crate::system::coverage::Observed;
-use crate::system::faults::too_few_crashes;
+use crate::system::faults::{omitted_disk_faults, too_few_crashes};
 use crate::system::liveness::{Class, Condition, Pattern, Promise};
 use crate::system::properties::{NO_FAILURE, no_failure};
 use crate::system::record::PathStep;
@@ -206,6 +206,7 @@ impl<P: Protocol> Judge<'_, '_, P> {
         let vacuity = self.observed.vacuity().or_else(of_property);
         vacuity
             .or_else(|| too_few_crashes(self.live.protocol(), &self.live.system.bounds))
+            .or_else(|| omitted_disk_faults(self.live.protocol(), &self.live.liveness))
             .or_else(|| self.misspelt())
     }
 

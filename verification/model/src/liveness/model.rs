@@ -27,6 +27,8 @@ pub(super) struct Live<P: Protocol> {
     pub(super) only: Option<HashSet<u128>>,
     /// Whether a state with a failed node was found.
     pub(super) has_failed: Cell<bool>,
+    /// Whether a bound has cut off a step. The order of timers holds steps back too, but is no bound.
+    pub(super) has_met_bound: Cell<bool>,
     /// For each node, whether its syncs are fair in every judgement. Only then is its wait for the disk a mere bound.
     has_fair_syncs: Vec<bool>,
     /// While no more nodes than this are down, none of them has to restart.
@@ -60,7 +62,6 @@ impl<P: Protocol> Live<P> {
         let omitted = protocol.omitted().into_iter();
         let omitted = omitted.filter_map(|kind| kind.strip_prefix("timer "));
         liveness.held_back.extend(omitted.map(Pattern::timers_of));
-        (liveness.held_back).extend(protocol.orders_timers().then(Pattern::timers));
         let is_fair = |node: &NodeId| {
             let class = Class::Sync { node: *node };
             let mut changed = liveness.without.iter().flat_map(|without| &without.assumed);
@@ -76,6 +77,7 @@ impl<P: Protocol> Live<P> {
             actors: None,
             only: None,
             has_failed: Cell::new(false),
+            has_met_bound: Cell::new(false),
             system: System::bounded(protocol, bounds).counting(),
         }
     }
@@ -159,6 +161,9 @@ impl<P: Protocol> Live<P> {
                     ..next
                 };
                 steps.push((action, next));
+                if !is_against_rule || !protocol.orders_timers() {
+                    self.has_met_bound.set(true);
+                }
             }
         };
         for (index, (id, node)) in protocol.nodes().iter().zip(&whole.nodes).enumerate() {
@@ -203,7 +208,10 @@ impl<P: Protocol> Live<P> {
                 .exceeded(&next.whole)
                 .unwrap_or(UNNAMED_BOUND)
                 .to_owned(),
-            Class::Timer { timer, .. } if next.is_against_rule => format!("{TIMER_RULE}{timer}"),
+            // The order of timers is no bound. Fairness must still count a timer that it delays as enabled.
+            Class::Timer { timer, .. } if next.is_against_rule && !protocol.orders_timers() => {
+                format!("{TIMER_RULE}{timer}")
+            }
             _ => return None,
         };
         // A limit of 0 leaves a feature out, so no number can grow.
@@ -424,6 +432,7 @@ impl<P: Protocol> Model for Live<P> {
         if let (Some(tally), Some(shape)) = (&self.system.tally, state.reached_by) {
             tally.cut_after_all(shape, state.whole.spent, bound);
         }
+        self.has_met_bound.set(true);
         false
     }
 

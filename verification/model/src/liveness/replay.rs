@@ -29,7 +29,10 @@ pub(crate) fn replay(
     if name != *configuration {
         return Err(ReplayMismatch::Configuration(configuration.clone(), name));
     }
-    let mut live = Live::new(Arc::clone(&protocol), tuning.applied_to(protocol.bounds()));
+    let mut live = Live::new(
+        Arc::clone(&protocol),
+        tuning.applied_to(&protocol.resolved_bounds()),
+    );
     let names = live.liveness.names();
     if violates != NO_FAILURE && !names.iter().any(|name| line(name) == *violates) {
         return Err(ReplayMismatch::Property(violates.clone()));

@@ -398,7 +398,7 @@ impl Plan<'_> {
     }
 
     fn system(&self, protocol: &Arc<AnyProtocol>) -> System<AnyProtocol> {
-        let bounds = self.tuning.applied_to(protocol.bounds());
+        let bounds = self.tuning.applied_to(&protocol.resolved_bounds());
         let system = System::bounded(Arc::clone(protocol), bounds);
         let mut system = system.counting().stopping_at_violation();
         system.repeated.activities = Arc::<Activities>::clone(&self.limits.activities);

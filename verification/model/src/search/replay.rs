@@ -269,7 +269,7 @@ impl Walk {
         // A counterexample leaves messages in flight that a search would lose, so their number is not bounded here.
         let bounds = Bounds {
             in_flight: usize::MAX,
-            ..tuning.applied_to(protocol.bounds())
+            ..tuning.applied_to(&protocol.resolved_bounds())
         };
         let nodes = protocol.nodes().iter().map(ToString::to_string).collect();
         let system = System::bounded(protocol, bounds);

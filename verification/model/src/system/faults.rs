@@ -33,6 +33,17 @@ pub(crate) fn too_few_crashes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Opt
     })
 }
 
+/// The reason why a liveness search decides nothing, if `protocol` states faults of disks that the search lacks.
+pub(crate) fn omitted_disk_faults<P: Protocol>(
+    protocol: &P,
+    liveness: &Liveness<P>,
+) -> Option<String> {
+    let has_faults = protocol.lost_disks() > 0 || protocol.damaged_records() > 0;
+    let reason = "the model loses disks or damages records, and a liveness search does not\n\
+                  check liveness in a model without these faults, or accept the risk with `assume_intact_disks()`";
+    (has_faults && liveness.includes_disk_faults()).then(|| reason.to_owned())
+}
+
 /// The notes on the nodes that never crash and on the drift that orders timers, followed by [`Protocol::assumptions`].
 pub(crate) fn notes<P: Protocol>(protocol: &P, bounds: &Bounds) -> Vec<Note> {
     let (crashing, stable) = crashing(protocol);

@@ -31,6 +31,8 @@ pub struct Liveness<P: Protocol> {
     pub(crate) continues: bool,
     /// Whether the model assumes that no livelock leaves its own bounds.
     pub(crate) stays_within: bool,
+    /// Whether the properties are about runs without the lost disks and damaged records of the protocol.
+    pub(crate) has_intact_disks: bool,
 }
 
 pub(crate) type Condition<P> = Arc<dyn Fn(&State<P>, &P) -> bool + Send + Sync>;
@@ -118,6 +120,7 @@ impl<P: Protocol> Default for Liveness<P> {
             held_back: Vec::new(),
             continues: false,
             stays_within: false,
+            has_intact_disks: false,
         }
     }
 }
@@ -292,6 +295,20 @@ impl<P: Protocol> Liveness<P> {
     pub fn assume_within_bounds(mut self) -> Self {
         self.stays_within = true;
         self
+    }
+
+    /// Restricts the properties to runs in which no disk is lost and no record is damaged. A liveness search has no other
+    /// runs, so without this it decides nothing about a protocol that has these faults. A simulation still injects them.
+    #[must_use]
+    pub fn assume_intact_disks(mut self) -> Self {
+        self.has_intact_disks = true;
+        self
+    }
+
+    /// Whether there are properties, and they must hold despite the protocol's lost disks and damaged records.
+    #[doc(hidden)]
+    pub fn includes_disk_faults(&self) -> bool {
+        !self.promises.is_empty() && !self.has_intact_disks
     }
 
     /// The names of the properties.

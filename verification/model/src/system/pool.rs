@@ -34,8 +34,6 @@ pub(crate) struct Parts<P: Protocol> {
     pub(crate) is_mutated: AtomicBool,
     /// Whether a value was compared by its debug output.
     pub(crate) uses_debug: AtomicBool,
-    /// Whether a node has received a message from itself.
-    pub(crate) has_own_messages: AtomicBool,
 }
 
 impl<P: Protocol> Default for Parts<P> {
@@ -48,7 +46,6 @@ impl<P: Protocol> Default for Parts<P> {
             has_lookalikes: AtomicBool::new(false),
             is_mutated: AtomicBool::new(false),
             uses_debug: AtomicBool::new(false),
-            has_own_messages: AtomicBool::new(false),
         }
     }
 }
@@ -64,7 +61,6 @@ impl<P: Protocol> Parts<P> {
             has_lookalikes: AtomicBool::new(false),
             is_mutated: AtomicBool::new(false),
             uses_debug: AtomicBool::new(false),
-            has_own_messages: AtomicBool::new(false),
         }
     }
 
@@ -100,7 +96,7 @@ impl<P: Protocol> Parts<P> {
         result
     }
 
-    /// The findings about `Hash` and `Eq` and about messages of a node to itself, for reports.
+    /// The findings about `Hash` and `Eq`, for reports.
     pub(crate) fn notes(&self) -> impl Iterator<Item = Note> + use<P> {
         let collision = self.collision().map(|kind| Note::IncompleteHash {
             effect: format!(
@@ -112,14 +108,7 @@ impl<P: Protocol> Parts<P> {
             .uses_debug
             .load(Ordering::Relaxed)
             .then_some(Note::ComparedByDebug);
-        let own = self.has_own_messages.load(Ordering::Relaxed);
-        let notes = [
-            collision,
-            lookalikes,
-            by_debug,
-            own.then_some(Note::OwnMessages),
-        ];
-        notes.into_iter().flatten()
+        [collision, lookalikes, by_debug].into_iter().flatten()
     }
 
     pub(crate) fn count(&self) -> usize {

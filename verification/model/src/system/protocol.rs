@@ -108,6 +108,22 @@ pub trait Protocol: Sized + Send + Sync + 'static {
         None
     }
 
+    /// [`Protocol::bounds`] with a number in place of [`Bounds::AS_LINKS_DO`].
+    #[doc(hidden)]
+    fn resolved_bounds(&self) -> Bounds {
+        let mut bounds = self.bounds().clone();
+        if bounds.duplications == Bounds::AS_LINKS_DO {
+            bounds.duplications = (!self.is_ordered()).into();
+        }
+        bounds
+    }
+
+    /// [`Machine::fence_message`], also for a machine whose types are erased.
+    #[doc(hidden)]
+    fn fence_message(&self) -> Option<<Self::Machine as Machine>::Message> {
+        Self::Machine::fence_message()
+    }
+
     /// The clients after `node` loses its disk, if they or its application must forget something; otherwise `None`.
     fn disk_lost(&self, _state: &State<Self>, _node: NodeId) -> Option<Self::Clients> {
         None
@@ -440,8 +456,8 @@ pub struct Request<M: Machine> {
 pub struct Bounds {
     /// Crashes in a run, of all nodes together. Simulations ignore this bound; see [`Protocol::may_crash`].
     pub crashes: u8,
-    /// Deliveries in a run that leave the message in the network, to be delivered again. A
-    /// [`Scenario`](crate::Scenario::ordered) with ordered links does not take the default.
+    /// Deliveries in a run that leave the message in the network, to be delivered again. By default this is
+    /// [`Bounds::AS_LINKS_DO`].
     pub duplications: u8,
     /// Messages in flight. Above this number the network must lose some, and every choice is explored. So a search
     /// covers all runs in which, at any moment, at most this many of the messages in flight will ever
@@ -454,13 +470,13 @@ pub struct Bounds {
     pub own: Vec<(&'static str, u64)>,
 }
 
-/// One crash, one duplicate, four messages in flight, two unsynced batches a node: enough for most
+/// One crash, one duplicate unless links are ordered, four messages in flight, two unsynced batches a node: enough for most
 /// bugs of a small protocol, and explored in seconds.
 impl Default for Bounds {
     fn default() -> Self {
         Bounds {
             crashes: 1,
-            duplications: 1,
+            duplications: Bounds::AS_LINKS_DO,
             in_flight: 4,
             unsynced: 2,
             own: Vec::new(),
@@ -469,6 +485,9 @@ impl Default for Bounds {
 }
 
 impl Bounds {
+    /// The value of [`Bounds::duplications`] that stands for 1, or for 0 on [ordered links](Protocol::is_ordered).
+    pub const AS_LINKS_DO: u8 = 254;
+
     /// Changes one of the four general bounds, by its name in [`Bounds::list`]. Returns false for any other name, and if
     /// the limit is too large for the field.
     pub fn set(&mut self, name: &str, limit: u64) -> bool {

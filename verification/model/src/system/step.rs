@@ -10,15 +10,10 @@ use crate::system::protocol::TimerTurn;
 use crate::system::state::{Envelope, Node, Spent, State, Up};
 use crate::text::panic_text;
 use crate::{Cached, DiskFault, Protocol, Request, system::links};
-use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, Ticks};
+use quorate_machine::{Effects, Environment, Event, Host, Machine, NodeId, OWN_STEPS_MAX, Ticks};
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-
-/// The number of messages that a node may send to itself within one transition. A machine that needs more would
-/// keep a production node busy for ever.
-const SELF_MESSAGES_MAX: usize = 256;
 
 /// A transition of the system. Nodes are given by their index in [`Protocol::nodes`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -251,14 +246,7 @@ pub(crate) fn apply<P: Protocol>(
 ) -> Option<State<P>> {
     let TurnOutcome { action, sent, .. } = outcome;
 
-    // A model may leave a message whose delivery changes nothing in the network, to save the state that differs only by
-    // its absence. The extra message may stay undelivered for ever, and a full network may lose it.
-    let is_consumed = || match action {
-        Action::Deliver(_) if protocol.keeps_delivered() => false,
-        Action::Deliver(one) => protocol.is_ordered() || protocol.is_consumed(before, one),
-        _ => false,
-    };
-    if outcome.is_idle() && !is_consumed() {
+    if outcome.is_idle() && !consumes(protocol, before, action) {
         return None;
     }
 
@@ -291,6 +279,22 @@ pub(crate) fn apply<P: Protocol>(
         clients: outcome.after.1.clone(),
         spent: spent_after(protocol, before.spent, action),
     })
+}
+
+/// Whether `action` takes a message from the network even if its receiver ignores it.
+///
+/// A model may leave such a message there, to save the state that differs only by its absence. The extra message may stay
+/// undelivered for ever, and a full network may lose it.
+pub(crate) fn consumes<P: Protocol>(
+    protocol: &P,
+    before: &State<P>,
+    action: &Action<P::Machine>,
+) -> bool {
+    match action {
+        Action::Deliver(_) if protocol.keeps_delivered() => false,
+        Action::Deliver(one) => protocol.is_ordered() || protocol.is_consumed(before, one),
+        _ => false,
+    }
 }
 
 /// The connections that a turn closes.
@@ -463,6 +467,9 @@ impl<'a, P: Protocol> Turn<'a, P> {
             {
                 let mut up = up.clone();
                 up.timers.clear();
+                if let Some(DiskFault::Damage) = self.protocol.disk_fault(request) {
+                    self.send_fence();
+                }
                 match self.event(up, Event::Command(request.command.clone())) {
                     Node::Up(up) => Some(self.sync(up)),
                     failed => Some(failed),
@@ -493,6 +500,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
             (Action::Recover(_), Node::Down { durable }) => Some(self.start(durable.clone())),
             (Action::LoseDisk(_), Node::Up(_) | Node::Down { .. }) => {
                 self.clients = self.protocol.disk_lost(self.before, self.id);
+                self.send_fence();
                 Some(Node::Lost {
                     durable: self.parts.durables.share(Default::default()),
                     learns: false,
@@ -519,6 +527,18 @@ impl<'a, P: Protocol> Turn<'a, P> {
                 },
             ) => Some(self.restore_from(durable, answered, *from)),
             _ => None,
+        }
+    }
+
+    /// Sends the [fence](Machine::fence_message) as the last message of this node's process. A peer can thus receive it at
+    /// any moment until it closes the connection, which includes the moment at which the driver delivers it.
+    fn send_fence(&mut self) {
+        let Some(fence) = self.protocol.fence_message() else {
+            return;
+        };
+        for peer in self.protocol.nodes().iter().filter(|id| **id != self.id) {
+            self.observer.sent(*peer, &fence);
+            self.sent.push((*peer, fence.clone()));
         }
     }
 
@@ -658,8 +678,7 @@ impl<'a, P: Protocol> Turn<'a, P> {
 
     /// Steps the machine through `event`, and then through its messages to itself until none is ready.
     ///
-    /// These messages are handled within the same transition, so that no state in between needs to be kept. The driver
-    /// and the simulator may step other events before them, so the verdict names this assumption.
+    /// The driver steps no other event before these messages, so no state in between needs to be kept.
     fn step_until_idle(
         &mut self,
         mut up: Up<P::Machine>,
@@ -671,18 +690,15 @@ impl<'a, P: Protocol> Turn<'a, P> {
         let mut steps = 0;
         while let Some(event) = next {
             steps += 1;
-            if steps > SELF_MESSAGES_MAX {
+            if steps > OWN_STEPS_MAX {
                 return Err(format!(
-                    "sent itself more than {SELF_MESSAGES_MAX} messages without coming to rest"
+                    "sent itself more than {OWN_STEPS_MAX} messages without coming to rest"
                 ));
             }
             if let Event::Receive { from, message } = &event
                 && *from == self.id
             {
                 self.observer.received_own(message);
-                if !self.parts.has_own_messages.load(Ordering::Relaxed) {
-                    self.parts.has_own_messages.store(true, Ordering::Relaxed);
-                }
             }
             let mut env = self.environment(&mut up.timers, &mut up.unsynced);
             up.host.step(config, event, &mut fx, &mut env);

@@ -2,8 +2,8 @@
 
 use quorate_machine::{Effects, Event, Machine, NodeId, Remains, Repair, repair_by_restoring};
 use quorate_model::{
-    Bounds, Category, DAMAGE_REQUESTS, Options, REPAIRABLE, REPAIRED, Repairs, Report, Scenario,
-    Tuning, Verdict, check, check_covered, check_liveness,
+    Bounds, Category, DAMAGE_REQUESTS, Liveness, Options, REPAIRABLE, REPAIRED, Repairs, Report,
+    Scenario, State, Tuning, Verdict, check, check_covered, check_liveness,
 };
 
 const KEPT: &str = "an acknowledged number is on both disks";
@@ -75,7 +75,7 @@ fn pair<const CUTS: bool>() -> Scenario<Pair<CUTS>> {
     })
 }
 
-fn checked<const CUTS: bool>(scenario: Scenario<Pair<CUTS>>) -> Report {
+fn checked<M: Machine>(scenario: Scenario<M>) -> Report {
     let options = Options {
         threads: 1,
         ..Options::default()
@@ -122,13 +122,96 @@ fn the_default_repair_does_not_use_the_copies_of_a_damaged_peer() {
 }
 
 #[test]
-fn a_liveness_check_says_that_it_has_no_damage() {
-    let scenario = pair::<false>().damaging_records(1, Repairs::FromIntactPeers);
-    let report = check_liveness(scenario, Options::default()).unwrap();
-    assert!(
-        format!("{report:?}").contains("no record is damaged"),
-        "{report:?}"
-    );
+fn liveness_is_undecided_with_faults_of_disks_that_its_search_lacks() {
+    let stored = || {
+        let has = |count| {
+            move |state: &State<Scenario<Pair<false>>>| {
+                state.nodes().filter(|node| *node.durable() == 7).count() >= count
+            }
+        };
+        pair::<false>().leads_to("copied", has(1), has(2)).losses(0)
+    };
+    let decide = |scenario| check_liveness(scenario, Options::default()).unwrap();
+    assert_eq!(decide(stored()).properties[0].verdict, Verdict::Holds);
+    type Change = fn(Scenario<Pair<false>>) -> Scenario<Pair<false>>;
+    let faults: [(Change, _); 2] = [
+        (|pair| pair.losing_disks(1), "no disk is lost"),
+        (
+            |pair| pair.damaging_records(1, Repairs::FromIntactPeers),
+            "no record is damaged",
+        ),
+    ];
+    for (with_fault, assumption) in faults {
+        let report = decide(with_fault(stored()));
+        assert_eq!(report.properties[0].verdict, Verdict::Undecided);
+        assert!(format!("{report:?}").contains("assume_intact_disks()"));
+        let report = decide(with_fault(stored()).with_liveness(Liveness::assume_intact_disks));
+        assert_eq!(report.properties[0].verdict, Verdict::Holds);
+        assert!(report.assumptions.iter().any(|one| one == assumption));
+    }
+}
+
+#[test]
+fn a_peer_receives_the_fence_of_a_node_whose_disk_is_lost_or_damaged() {
+    const UNFENCED: &str = "no node is fenced";
+    let fenced = || {
+        let bounds = Bounds {
+            crashes: 0,
+            ..Bounds::default()
+        };
+        let scenario = Scenario::<Fenced>::new("fence", 2, |_, _| ());
+        (scenario.bounds(bounds).client([()]))
+            .always(UNFENCED, |state| state.machines().all(|node| !node.0))
+    };
+    assert_eq!(verdict(&checked(fenced()), UNFENCED), Some(Verdict::Holds));
+    for scenario in [
+        fenced().losing_disks(1),
+        fenced().damaging_records(1, Repairs::Optionally),
+    ] {
+        let report = checked(scenario);
+        assert_eq!(verdict(&report, UNFENCED), Some(Verdict::Violated));
+    }
+}
+
+/// Sends nothing, and remembers whether it has received a fence.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Fenced(bool);
+
+impl Machine for Fenced {
+    type Config = ();
+    type Command = ();
+    type Message = ();
+    type Timer = ();
+    type Record = ();
+    type Durable = bool;
+    type Output = ();
+
+    fn apply(disk: &mut bool, (): &()) {
+        *disk = true;
+    }
+
+    fn start((): &(), _: &bool, _: &mut Effects<Self>) -> Self {
+        Fenced(false)
+    }
+
+    fn step(&mut self, (): &(), event: Event<Self>, fx: &mut Effects<Self>) {
+        match event {
+            Event::Receive { .. } => self.0 = true,
+            _ => fx.persist(()),
+        }
+    }
+
+    fn backed(_: NodeId, (): &(), _: &bool) -> bool {
+        true
+    }
+
+    fn restore((): &(), _: &bool, _: &bool) -> Option<Vec<()>> {
+        Some(Vec::new())
+    }
+
+    fn fence_message() -> Option<()> {
+        Some(())
+    }
 }
 
 /// The actor engine and the list of gaps recognise damage by these names.

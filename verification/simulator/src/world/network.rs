@@ -120,6 +120,7 @@ impl<S: Subject> World<S> {
             match injected.fault {
                 Fault::Loss(percent) if random.percent(percent) => {
                     self.counts.lost += 1;
+                    self.counts.lost_between_nodes += 1;
                     return;
                 }
                 Fault::Duplication(percent) if random.percent(percent) => {

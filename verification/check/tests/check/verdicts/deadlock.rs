@@ -99,8 +99,7 @@ fn the_actor_model_decides_deadlock_without_losses_only_on_the_unordered_network
     assert!(passed(&runs));
     assert_eq!(
         assumptions(&runs),
-        "assumed for safety: no node crashes (`crashes`)\n\
-         assumed for safety: a node's messages to itself arrive at once\n"
+        "assumed for safety: no node crashes (`crashes`)\n"
     );
     expect(&on(Design::IgnoresWhileWaiting, &[]), property, Violated);
     for network in [ActorNetwork::Ordered, ActorNetwork::Duplicating] {

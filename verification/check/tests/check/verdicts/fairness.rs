@@ -4,7 +4,7 @@ use super::toy::{
     Model, TICKS, Timer, checks, expect, expect_because, expect_violation, model, run,
 };
 use quorate_machine::{Effects, Event, Machine, NodeId};
-use quorate_model::Verdict::{Holds, Violated};
+use quorate_model::Verdict::{Holds, Undecided, Violated};
 use quorate_model::{Bounds, Fairness, Pattern, Scenario};
 
 const RETRIES: &str = "retries";
@@ -41,6 +41,27 @@ fn a_timer_that_is_armed_again_fires_if_it_is_shorter_or_strongly_fair() {
     let needed =
         strong.with_liveness(|it| it.without("strength", RETRIES, retry(), Fairness::Weak));
     expect(&run(checks().liveness(needed)), RETRIES, Holds);
+}
+
+#[test]
+fn a_timer_that_the_order_of_timers_delays_is_still_owed_its_turn() {
+    // Node 1 ticks for ever, and has work of `ticks` ticks. Node 2 has a timer that outlasts each tick.
+    let working = |ticks: u32| {
+        let model = model(2, move |toy, config, input, fx| match input {
+            _ if config.me == NodeId(2) => fx.arm(Timer::Tick, 100..=100),
+            Some(Event::Timeout(Timer::Retry)) => toy.phase = 1,
+            Some(_) => fx.arm(Timer::Tick, 10..=10),
+            None => {
+                fx.arm(Timer::Tick, 10..=10);
+                fx.arm(Timer::Retry, ticks..=ticks);
+            }
+        });
+        let model = model.drifting(5);
+        model.eventually(RETRIES, |state| state.machines().any(|toy| toy.phase == 1))
+    };
+    expect(&run(checks().liveness(working(0))), RETRIES, Holds);
+    let unfair = working(50).fair(Pattern::timers_of("Tick"), Fairness::None);
+    expect(&run(checks().liveness(unfair)), RETRIES, Undecided);
 }
 
 #[test]

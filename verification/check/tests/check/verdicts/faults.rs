@@ -6,7 +6,9 @@ use quorate_check::{Checks, Run, Settings, SimulatedModel, Summary, Table};
 use quorate_check::{assumptions, passed};
 use quorate_machine::{Effects, Event, NodeId};
 use quorate_model::Verdict::{Holds, Undecided, Violated};
-use quorate_model::{Bounds, Fairness, NO_DEADLOCK_WITHOUT_LOSSES, Pattern, Replay, State};
+use quorate_model::{
+    Bounds, Fairness, Liveness, NO_DEADLOCK_WITHOUT_LOSSES, Pattern, Replay, State,
+};
 use quorate_simulator::fault::Kind;
 use quorate_simulator::{self as simulator, Plan, Random, scrambled_seed};
 
@@ -373,7 +375,6 @@ impl quorate_machine::Machine for Idle {
 
 #[test]
 fn a_search_names_its_assumptions_only_where_they_apply() {
-    let own = "a node's messages to itself arrive at once";
     let disks = "no disk is lost or damaged (`losing_disks`, `damaging_records`)";
     let timers = "timers ignore their durations (`drifting`)";
     let queues = "few messages and writes wait at a time (--bound)";
@@ -384,7 +385,6 @@ fn a_search_names_its_assumptions_only_where_they_apply() {
         ..crashing(0)
     });
     for (model, assumption) in [
-        (token(true), own),
         (stable(), disks),
         (stable().losing_disks(1), "no record is damaged"),
         (writer(2, true).bounds(crashing(0)), timers),
@@ -393,4 +393,80 @@ fn a_search_names_its_assumptions_only_where_they_apply() {
         assert!(!plain.contains(assumption), "{plain}");
         assert_passes_assuming(&run(checks().safety(model)), assumption);
     }
+}
+
+/// The second node counts the one message that the first sends, `ticks` after its start.
+fn greeting(ticks: u32) -> Model {
+    let step =
+        move |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+            None if config.me == NODES[0] => fx.arm(Timer::Tick, ticks..=ticks),
+            Some(Event::Timeout(_)) => fx.send(NODES[1], Message::Ask),
+            Some(Event::Receive { .. }) => toy.count += 1,
+            _ => {}
+        };
+    let model = model(2, step).never_crashing([NODES[0], NODES[1]]);
+    model.always("one greeting", |state| toy::highest_count(state) <= 1)
+}
+
+#[test]
+fn a_simulation_repeats_the_messages_of_a_start_or_is_undecided() {
+    const INVARIANTS: &str = "every invariant after every step";
+    let simulated = |make: fn() -> Model, steps| {
+        let checks = checks().simulation("toy", move |_| SimulatedModel::new(make()));
+        let checks = checks.step_budget(steps);
+        checks.run_all(&Settings::for_tests())
+    };
+    let is_violated = |runs: &[Run]| runs[0].findings[0].verdict == Violated;
+    assert!(is_violated(&simulated(|| greeting(0), 200_000)));
+    let runs = simulated(|| greeting(0).ordered().duplicating(1), 200_000);
+    expect_because(&runs, INVARIANTS, Undecided, "the model has duplicates");
+    expect(
+        &simulated(|| greeting(0).ordered(), 200_000),
+        INVARIANTS,
+        Holds,
+    );
+
+    // One tick later, the faults of the start have ended, and others have seldom begun.
+    let runs = simulated(|| greeting(1), 0);
+    expect_because(&runs, INVARIANTS, Undecided, "no simulated run has");
+}
+
+#[test]
+fn no_engine_steps_a_request_before_a_message_of_the_node_to_itself() {
+    const ONCE: &str = "one client gets the lock";
+    let step = |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| match input {
+        Some(Event::Command(_)) if toy.phase == 0 => fx.send(config.me, Message::Ask),
+        Some(Event::Receive { .. }) => (toy.phase, toy.count) = (1, toy.count + 1),
+        _ => {}
+    };
+    let lock = move || {
+        let clients = model(1, step).client([0]).client([0]);
+        (clients.never_crashing([NODES[0]])).always(ONCE, |state| toy::highest_count(state) <= 1)
+    };
+    let settings = Settings {
+        runs: 2_000,
+        ..toy::settings()
+    };
+    let runs = checks().protocol(lock).run_all(&settings);
+    assert!(passed(&runs), "{}", Table(&runs));
+}
+
+#[test]
+fn a_simulation_is_undecided_if_it_cannot_have_a_stated_fault() {
+    let lossless = || first_runs().ordered_without_losses();
+    let is_undecided = |runs: &[Run], reason: &str| {
+        let finding = &runs[0].findings[0];
+        assert_eq!(finding.verdict, Undecided);
+        assert!(format!("{finding:?}").contains(reason), "{finding:?}");
+    };
+    is_undecided(&simulate(5, lossless), "the model has crashes");
+    let accepted =
+        move |_: &mut Random| SimulatedModel::new(lossless()).without_faults([Kind::Crash]);
+    assert!(passed(&run(checks().simulation("toy", accepted))));
+
+    let both = || write(1).staying_down(1).losing_disks(1);
+    let spared = move || both().never_crashing([NODES[0], NODES[1]]);
+    is_undecided(&simulate(5, spared), "assume_intact_disks()");
+    let accepted = move || spared().with_liveness(Liveness::assume_intact_disks);
+    assert!(passed(&simulate(5, accepted)));
 }

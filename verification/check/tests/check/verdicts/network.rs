@@ -3,6 +3,7 @@
 use super::toy::{Message, Model, checks, counts, expect, model, run, settings};
 use quorate_check::{Settings, SimulatedModel, Table, passed};
 use quorate_machine::{Event, NodeId};
+use quorate_model::Bounds;
 use quorate_model::Verdict::{Holds, Violated};
 
 /// Node 1 sends one message when it starts, and node 2 adds `increment` to its count for each arrival.
@@ -16,15 +17,16 @@ fn one_message(increment: u8) -> Model {
 
 #[test]
 fn an_ignored_message_leaves_the_network() {
-    let check = |increment| {
-        run(
+    for (increment, verdict) in [(1, Holds), (0, Violated)] {
+        let own = || {
             checks().safety(one_message(increment).always("counted", |state| {
                 state.network().len() > 0 || counts(state)[1] > 0
-            })),
-        )
-    };
-    expect(&check(1), "counted", Holds);
-    expect(&check(0), "counted", Violated);
+            }))
+        };
+        for engine in [own(), own().in_actor_model()] {
+            expect(&run(engine), "counted", verdict);
+        }
+    }
 }
 
 #[test]
@@ -38,6 +40,16 @@ fn a_message_is_repeated_by_default_unless_links_are_ordered() {
         Violated,
     );
     expect(&check(one_message(1).ordered()), "once", Holds);
+    let stated = Bounds {
+        duplications: 1,
+        crashes: 0,
+        ..Bounds::default()
+    };
+    expect(
+        &check(one_message(1).ordered().bounds(stated)),
+        "once",
+        Violated,
+    );
     let bounded_later = one_message(1).ordered().bounds(Default::default());
     expect(
         &check(bounded_later.never_crashing([1, 2].map(NodeId))),

@@ -63,7 +63,7 @@ fn the_faults_that_no_run_had_are_assumptions() {
             fx.send(config.peers[0], Message::Ask);
         }
     };
-    let nodes = move || model(2, step).client([0; 3]);
+    let nodes = move || model(2, step).client([0; 200]).forget(Vec::clear);
     let all = assumptions(&run(move || SimulatedModel::new(nodes())));
     assert!(all.contains("faults left out: lost-disk"), "{all}");
     assert!(!all.contains("no node crashes"), "{all}");

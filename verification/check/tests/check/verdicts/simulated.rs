@@ -99,7 +99,7 @@ fn an_output_is_not_judged_before_its_node_has_finished_its_own_messages() {
     let step = |toy: &mut Toy, config: &Config, input: Input, fx: &mut Effects<Toy>| {
         match input {
             Some(Event::Command(_)) => {
-                (toy.count, toy.phase) = (toy.count + 1, 100);
+                (toy.count, toy.phase) = (toy.count + 1, 200);
                 fx.output(0);
                 fx.send(config.peers[0], Message::Answer);
             }
@@ -108,6 +108,7 @@ fn an_output_is_not_judged_before_its_node_has_finished_its_own_messages() {
             }
             _ => return,
         }
+        fx.send(config.me, Message::Ask);
         fx.send(config.me, Message::Ask);
     };
     let checks = checks().simulation("toy", move |_| {

@@ -8,7 +8,7 @@ use super::model::{Actors, ActorsAction, ActorsState};
 use super::{ActorNetwork, envelopes, view};
 use crate::system::output_order::check_order;
 use crate::system::pool::Parts;
-use crate::system::step::{Observer, crashes_after, node_index, take_turn};
+use crate::system::step::{Observer, consumes, crashes_after, node_index, take_turn};
 use crate::{Action, Cached, Protocol, State};
 use quorate_actors::{NodeMessage, NodeState, NodeTimer, Role};
 use quorate_machine::{Machine, NodeId};
@@ -77,7 +77,7 @@ impl<'a, P: Protocol> Step<'a, P> {
         (step.state, view)
     }
 
-    /// Takes `action` in the state `before`; `None` if the action changes nothing.
+    /// Takes `action` in the state `before`; `None` if the action changes nothing and consumes no message.
     pub(super) fn take(
         actors: &'a Actors<P>,
         before: &ActorsState<P>,
@@ -92,13 +92,15 @@ impl<'a, P: Protocol> Step<'a, P> {
         if !matches!(action, Action::Lose(_)) {
             step.check(node, view_before);
         }
+        let protocol = actors.protocol();
         if !has_effect
+            && !consumes(protocol, view_before, action)
             && step.state.history == before.history
             && step.state.actor_states[node] == before.actor_states[node]
         {
             return None;
         }
-        let (protocol, mut old) = (actors.protocol(), view_before.network.clone());
+        let mut old = view_before.network.clone();
         if let Action::Deliver(delivered) = action
             && !protocol.keeps_delivered()
         {

@@ -34,7 +34,10 @@ pub(super) fn check(
     let mut covered = judge(planned, Box::new(begin), options, tuning)?;
     let report = &mut covered.report;
     if network == ActorNetwork::of(&**protocol) && report.complete() && report.unique > 0 {
-        let system = System::bounded(Arc::clone(protocol), tuning.applied_to(protocol.bounds()));
+        let system = System::bounded(
+            Arc::clone(protocol),
+            tuning.applied_to(&protocol.resolved_bounds()),
+        );
         let ours = node_states(&system, STATES_RATIO_MAX * report.unique);
         report
             .properties

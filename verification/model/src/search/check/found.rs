@@ -27,7 +27,7 @@ pub(super) struct Planned {
 
 impl Planned {
     pub(super) fn new<P: Protocol>(protocol: &P, options: &Options, tuning: &Tuning) -> Self {
-        let bounds = tuning.applied_to(protocol.bounds());
+        let bounds = tuning.applied_to(&protocol.resolved_bounds());
         let properties = properties::all(protocol, &bounds);
         Planned {
             protocol: protocol.name().to_owned(),
@@ -289,7 +289,7 @@ impl Found {
             .into_iter()
             .map(|(name, expectation)| self.verdict(name, expectation))
             .collect();
-        let is_implicit = |note: &Note| matches!(note, Note::OwnMessages | Note::Restarts);
+        let is_implicit = |note: &Note| *note == Note::Restarts;
         let (implicit, notes): (Vec<_>, Vec<_>) =
             self.outcome.notes.into_iter().partition(is_implicit);
         Covered {

@@ -216,7 +216,7 @@ fn erased<M: Machine>(records: Vec<M::Record>) -> Vec<AnyRecord> {
     erased
 }
 
-fn message<M: Machine>(message: M::Message) -> AnyMessage {
+pub(super) fn message<M: Machine>(message: M::Message) -> AnyMessage {
     WithFunction {
         value: AnyValue::new(message),
         function: |to, message, sender| sender.read(|sender| M::backed(to, message.get(), sender)),

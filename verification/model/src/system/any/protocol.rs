@@ -1,7 +1,7 @@
 //! A protocol of any type.
 
 use super::damage::{Change, Damage};
-use super::machine::{AnyConfig, AnyDurable, AnyMessage};
+use super::machine::{AnyConfig, AnyDurable, AnyMessage, message};
 use super::state::{envelope, node, observed, request, up};
 use super::{AnyMachine, AnyTimer, AnyValue, typed};
 use crate::system::monitor::Observed;
@@ -117,6 +117,7 @@ forwarded! {
     fn disk_fault(made: &Request<AnyMachine>) -> Option<DiskFault> {
         made.command.try_get().map(Change::fault)
     }
+    fn fence_message() -> Option<AnyMessage> { P::fence_message(p).map(message::<M>) }
     fn disk_lost(state: &Any, node: NodeId) -> Option<AnyValue> {
         P::disk_lost(p, &typed(state), node).map(AnyValue::new)
     }

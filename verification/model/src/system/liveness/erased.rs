@@ -64,6 +64,7 @@ impl<P: Protocol> Liveness<P> {
             held_back: self.held_back.clone(),
             continues: self.continues,
             stays_within: self.stays_within,
+            has_intact_disks: self.has_intact_disks,
         }
     }
 }

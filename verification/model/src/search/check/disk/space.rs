@@ -24,8 +24,6 @@ pub(in crate::search::check) struct Recorded {
     /// For each property, whether its premise has held.
     has_applied: Vec<bool>,
     has_lookalikes: bool,
-    #[serde(default)]
-    has_own_messages: bool,
     is_mutated: bool,
     #[serde(default)]
     uses_debug: bool,
@@ -313,7 +311,6 @@ impl Space {
                 .unwrap_or_default(),
             has_applied: Vec::from_iter(slots.map(|slot| slot.has_applied.load(Ordering::Relaxed))),
             has_lookalikes: self.0.system.parts.has_lookalikes(),
-            has_own_messages: self.0.system.parts.has_own_messages.load(Ordering::Relaxed),
             is_mutated: self.0.system.parts.is_mutated.load(Ordering::Relaxed),
             uses_debug: self.0.system.parts.uses_debug.load(Ordering::Relaxed),
         }
@@ -332,8 +329,6 @@ impl Space {
         }
         *self.0.system.parts.is_mutated.get_mut() = recorded.is_mutated;
         *self.0.system.parts.uses_debug.get_mut() |= recorded.uses_debug;
-        let has_own_messages = &self.0.system.parts.has_own_messages;
-        has_own_messages.fetch_or(recorded.has_own_messages, Ordering::Relaxed);
         if recorded.has_lookalikes {
             self.0.system.parts.note_lookalikes();
         }
