@@ -41,6 +41,9 @@ const TRANSACTION_STORE: GroupId = GroupId(5);
 /// The messages that members exchange outside the transactions' machine.
 const TRANSACTION_REASONS: GroupId = GroupId(6);
 
+/// The members' reports on whether their stores for transactions have keys.
+const TRANSACTION_KEYS: GroupId = GroupId(11);
+
 /// The refusal of a write to the store for transactions, unless the configuration allows it.
 const UNREPLICATED: &str = "the keys of `quorate txn` have one copy, which is lost with its disk. Use `quorate kv txn` for \
     replicated keys, or set `unreplicated_transactions = true` in the member's configuration";
@@ -240,6 +243,7 @@ fn transactions(name: &str, kv: &Replica<Map>, starting: &Starting<'_>) -> Resul
         Err(_) if node.has_lost(TRANSACTIONS) => return Ok(lost_transactions(name, kv, remains)),
         started => started?,
     };
+    store.report_keys(node, TRANSACTION_KEYS);
     let (watched, scrubbed) = (transactions.clone(), store.clone());
     let registers = starting.registers.get().expect("the registers start first");
     let views = TransactionViews::start(transactions.clone(), registers, kv);

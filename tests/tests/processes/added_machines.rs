@@ -153,6 +153,9 @@ async fn a_backup_includes_the_machines_that_describe_their_state() {
     let new = Program::start("orders", true).await;
     old.set(&["apples", "pears", "plums"]).await;
     old.backup(&old, "save monday --without cache", 0);
+    old.backup(&old, "save monday --without cache --without shelf", 0);
+    let (_, errors) = old.backup(&old, "save monday --without cahce", 2);
+    assert!(errors.contains("cache"), "{errors}");
     let (said, errors) = old.backup(&old, "save monday", 1);
     assert!(said.contains("added state machines: 1"), "{said}");
     assert!(

@@ -1,10 +1,12 @@
 //! One backup of all services, and commands that name what they leave out or would discard.
 
-use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::cluster::{Cluster, Setup, UNREPLICATED_TRANSACTIONS};
 use quorate_tests::simulated;
 use quorate_tests::wait::{DEADLINE, eventually};
 use rustix::process::Signal;
 use serde_json::Value;
+use std::time::Duration;
+use tokio::time::sleep;
 
 /// Runs `quorate` in the directory `dir` against `cluster`. Returns the exit status, standard output and standard error.
 pub(super) fn run(cluster: &Cluster, dir: &Cluster, line: &str) -> (i32, String, String) {
@@ -143,4 +145,73 @@ async fn keys_of_transactions_fail_a_backup_and_the_removal_of_their_stopped_mem
         (code == 0).then_some(errors)
     });
     assert!(errors.await.contains("are lost"));
+}
+
+/// Restarts the members `ids` with the default configuration, and gives them time for their reports on stored keys.
+async fn restart_with_defaults(cluster: &mut Cluster, ids: &[u32]) {
+    for &id in ids {
+        if cluster.runs(id) {
+            cluster.kill(id);
+        }
+        cluster.write_config(id, |config| config.replace(UNREPLICATED_TRANSACTIONS, ""));
+        cluster.start_member(id);
+    }
+    cluster.leader().await;
+    sleep(Duration::from_secs(5)).await;
+}
+
+#[simulated]
+async fn an_absent_member_fails_a_backup_only_while_it_has_keys_of_transactions() {
+    let mut cluster = Cluster::start(Setup::default());
+    // No other member takes part in this transaction, and none accepts keys afterwards, as after an upgrade from 0.9.
+    done(&cluster, &cluster, "txn deposit 3/alice 100");
+    restart_with_defaults(&mut cluster, &[1, 2, 3]).await;
+    cluster.kill(3);
+    restart_with_defaults(&mut cluster, &[1, 2]).await;
+    let (code, _, errors) = run(&cluster, &cluster, "backup save file --timeout 60");
+    assert!(
+        code == 1 && errors.contains("--without 'transactions'"),
+        "{errors}"
+    );
+
+    restart_with_defaults(&mut cluster, &[3]).await;
+    let mut delete = Cluster::quorate();
+    delete.args(["txn", "run", "3: delete alice", "--endpoints"]);
+    let deleted = delete.arg(cluster.client_address(3)).output().unwrap();
+    assert!(deleted.status.success(), "{deleted:?}");
+    restart_with_defaults(&mut cluster, &[3]).await;
+    cluster.kill(3);
+    done(&cluster, &cluster, "backup save file");
+}
+
+#[simulated]
+async fn a_plain_key_value_cluster_is_saved_while_a_member_is_down() {
+    let mut cluster = Cluster::create(Setup::default());
+    restart_with_defaults(&mut cluster, &[1, 2, 3]).await;
+    done(&cluster, &cluster, "kv put key value");
+    assert_eq!(run(&cluster, &cluster, "txn deposit 3/alice 100").0, 2);
+    cluster.kill(3);
+    done(&cluster, &cluster, "backup save file");
+    restart_with_defaults(&mut cluster, &[1, 2]).await;
+    done(&cluster, &cluster, "backup save file");
+}
+
+#[simulated]
+async fn an_unknown_name_of_an_omission_is_refused() {
+    let mut cluster = Cluster::start(Setup::default());
+    cluster.leader().await;
+    cluster.kill(3);
+    for (save, name) in [
+        ("backup save file", "nonsense"),
+        ("backup save file", "feed"),
+        ("backup save file --config member3.toml", "group-1"),
+        ("kv snapshot save file", "ap_spaces"),
+    ] {
+        let (code, _, errors) = run(&cluster, &cluster, &format!("{save} --without {name}"));
+        let is_explained = errors.contains(name) && errors.contains("absent-members");
+        assert!(code == 2 && is_explained, "{save}: {errors}");
+    }
+    assert!(!cluster.dir().join("file").exists());
+    let unneeded = "--without transactions --without group-100 --without expiring-keys";
+    done(&cluster, &cluster, &format!("backup save file {unneeded}"));
 }

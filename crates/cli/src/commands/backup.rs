@@ -1,5 +1,6 @@
 //! `quorate backup`: saves all replicated services in one file, and restores them.
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -12,7 +13,8 @@ use quorate_admin::backup::{
     self, BackupError, Conflict, Contents, Groups, Omission, Restore, Restored, Scope, Source,
     is_standard_output,
 };
-use quorate_admin::{Cluster, STATUS_TIMEOUT, Survey};
+use quorate_admin::{Cluster, MemberStatus, STATUS_TIMEOUT, Survey};
+use quorate_client::Backup;
 use quorate_kv::Client;
 use quorate_server::{AVAILABLE, Config, FEED, KV, REGISTERS};
 use quorate_tool_support::{Failure, Outcome, print, runtime};
@@ -90,6 +92,36 @@ pub(super) struct Accepted {
 }
 
 impl Accepted {
+    /// Refuses a name that no omission of `source` can have. Only running members know the names of a program's state machines.
+    async fn validate(&self, source: &Source<'_>) -> Result<(), Failure> {
+        let mut own = self.without.clone();
+        own.retain(|name| !Omission::is_general_name(name));
+        let survey = match source {
+            _ if own.is_empty() => return Ok(()),
+            Source::Cluster {
+                cluster, timeout, ..
+            } => Some(Survey::take(cluster, STATUS_TIMEOUT.min(*timeout / 4)).await?),
+            _ => None,
+        };
+        // An unreachable cluster is not a usage error, and the backup itself reports it.
+        if survey.as_ref().is_some_and(|it| it.answering() == 0) {
+            return Ok(());
+        }
+        let members = survey.iter().flat_map(|survey| &survey.members);
+        let added = members.flat_map(MemberStatus::data);
+        let added = added.filter(|data| data.backup() != Backup::BuiltIn);
+        let mut known = BTreeSet::from_iter(added.map(|data| data.name.as_str()));
+        known.extend(Omission::NAMES);
+        match own.iter().find(|name| !known.contains(name.as_str())) {
+            None => Ok(()),
+            Some(name) => Err(Failure::usage(format!(
+                "--without '{}' names no data. The names are {}, and with --config a program's group, such as group-100",
+                name.escape_debug(),
+                Vec::from_iter(known).join(", ").escape_debug()
+            ))),
+        }
+    }
+
     /// Prints the `omissions` of a saved file, and returns the command's outcome.
     pub(super) fn judge(&self, omissions: &[Omission]) -> Outcome {
         let mut outcome = Outcome::Holds;
@@ -141,7 +173,7 @@ impl BackupArgs {
                     timeout,
                 };
                 let (contents, omissions) =
-                    save(running, config.as_deref(), Scope::All, file).await?;
+                    save(running, config.as_deref(), Scope::All, file, accepted).await?;
                 let mut left_out = vec!["locks".to_owned()];
                 left_out.extend(omissions.iter().map(Omission::to_string));
                 self.print("saved", file, &contents, &left_out, None)?;
@@ -251,6 +283,7 @@ pub(super) async fn save(
     config: Option<&Path>,
     scope: Scope,
     file: &Path,
+    accepted: &Accepted,
 ) -> Result<(Contents, Vec<Omission>), Failure> {
     let member = config.map(Config::read).transpose()?;
     let source = member.as_ref().map_or(running, |member| {
@@ -259,6 +292,7 @@ pub(super) async fn save(
             Groups::new(KV, REGISTERS, FEED).with_available(AVAILABLE),
         )
     });
+    accepted.validate(&source).await?;
     let bar = progress("saved");
     let saved =
         backup::save_what_is_left(&source, scope, file, &|done, all| show(&bar, done, all)).await;

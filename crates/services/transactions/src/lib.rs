@@ -79,6 +79,7 @@ pub mod critical_path;
 mod fence;
 mod findings;
 mod id;
+mod key_holders;
 mod members;
 mod names;
 mod options;

@@ -64,8 +64,14 @@ impl Snapshot {
                     store: &readers.of(client),
                     timeout,
                 };
-                let (saved, omissions) =
-                    save(running, config.as_deref(), Scope::KeyValueStore, &file).await?;
+                let (saved, omissions) = save(
+                    running,
+                    config.as_deref(),
+                    Scope::KeyValueStore,
+                    &file,
+                    &accepted,
+                )
+                .await?;
                 if is_standard_output(&file) {
                     note!("quorate: saved; keys: {}", saved.store.keys);
                 } else {

@@ -23,6 +23,12 @@ use crate::{Cluster, MemberStatus, Survey, TRANSACTIONS, printable};
 const TRANSACTION_STORE: GroupId = GroupId(5);
 const FIRST_USER_GROUP: GroupId = GroupId(100);
 
+const ABSENT_MEMBERS: &str = "absent-members";
+const AP_SPACES: &str = "ap-spaces";
+const DAMAGED_RECORDS: &str = "damaged-records";
+const DIFFERING_COPIES: &str = "differing-copies";
+const EXPIRING_KEYS: &str = "expiring-keys";
+
 /// Acknowledged data that a backup file lacks, or may lack.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -31,6 +37,24 @@ pub struct Omission {
     pub name: String,
     /// A description of the data.
     pub what: String,
+}
+
+impl Omission {
+    /// The names that do not depend on a program. Its state machines have their own names, or `group-NUMBER` in a data directory.
+    pub const NAMES: &[&str] = &[
+        ABSENT_MEMBERS,
+        AP_SPACES,
+        DAMAGED_RECORDS,
+        DIFFERING_COPIES,
+        EXPIRING_KEYS,
+        TRANSACTIONS,
+    ];
+
+    /// Whether `name` is one of [`Omission::NAMES`], or names a group that a program may use.
+    pub fn is_general_name(name: &str) -> bool {
+        let group = name.strip_prefix("group-").and_then(|it| it.parse().ok());
+        Self::NAMES.contains(&name) || group.map(GroupId) >= Some(FIRST_USER_GROUP)
+    }
 }
 
 impl fmt::Display for Omission {
@@ -54,19 +78,19 @@ pub(super) fn of_leases(contents: &Contents) -> Option<Omission> {
     let what = format!(
         "keys with a time to live or a lease ({keys}), which a member of release 0.9 does not send"
     );
-    Some(omission("expiring-keys", what))
+    Some(omission(EXPIRING_KEYS, what))
 }
 
 /// The keys that a file of the key-value store alone lacks, in a cluster with these `spaces`.
 pub(super) fn of_spaces(spaces: &[Space]) -> Option<Omission> {
     let what = "the keys of AP spaces, which only quorate backup save includes";
     let has_any = spaces.iter().any(|space| space.mode.is_available());
-    has_any.then(|| omission("ap-spaces", what))
+    has_any.then(|| omission(AP_SPACES, what))
 }
 
 pub(super) fn of_copies(survey: &Survey) -> Option<Omission> {
     let what = format!("what only other copies have ({})", survey.difference()?);
-    Some(omission("differing-copies", what))
+    Some(omission(DIFFERING_COPIES, what))
 }
 
 /// The data of the other services that a file with these `contents` of a running cluster lacks.
@@ -92,7 +116,7 @@ pub(super) async fn of_services(
         let count = absent.max(contents.unreached);
         let what =
             format!("the latest AP writes and messages of members that were not reached: {count}");
-        found.push(omission("absent-members", what));
+        found.push(omission(ABSENT_MEMBERS, what));
     }
     let answering = survey.members.iter().filter(|seen| seen.answer.is_ok());
     let answering = answering.filter(|seen| seen.id.is_some_and(|id| survey.counts(id)));
@@ -105,11 +129,12 @@ pub(super) async fn of_services(
     Ok(found)
 }
 
-/// Whether the store for transactions at `address` may have keys. With `or_accepts`, it suffices that it would accept some.
+/// Whether the store for transactions at `address` may have keys. With `or_peers`, that includes the stores of its peers, which
+/// are suspected if they have reported keys, or if this one accepts keys.
 async fn may_have_keys(
     address: String,
     cluster: &Cluster,
-    or_accepts: bool,
+    or_peers: bool,
     deadline: Instant,
 ) -> Result<bool, ClientError> {
     let store =
@@ -119,7 +144,8 @@ async fn may_have_keys(
     let status =
         |mut stub: TransactionsClient<_>| async move { stub.status(StatusRequest {}).await };
     if let Ok(status) = store.call(deadline, timeout, status).await
-        && (status.in_doubt_total > 0 || (or_accepts && !status.refuses_keys))
+        && (status.in_doubt_total > 0
+            || (or_peers && (!status.refuses_keys || status.peer_may_have_keys)))
     {
         return Ok(true);
     }
@@ -166,5 +192,5 @@ pub(super) fn of_damage(stopped: &StoppedMember) -> Option<Omission> {
          value or return after its deletion, and a later conditional write may have another result than its client saw",
         losses.join("; ")
     );
-    (!losses.is_empty()).then(|| omission("damaged-records", what))
+    (!losses.is_empty()).then(|| omission(DAMAGED_RECORDS, what))
 }
