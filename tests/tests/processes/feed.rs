@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use super::moves::{succeeds, works};
+
 /// At each member.
 const PUBLISHERS: usize = 2;
 /// Messages at once, at most.
@@ -243,4 +245,37 @@ async fn a_recorded_feed_is_causal_while_members_are_killed_and_cut_off() {
     );
     check(&readers, &counts).unwrap_or_else(|wrong| panic!("{wrong}"));
     cluster.finish().await;
+}
+
+/// The manual's procedure for a lost disk. After `member restore` instead, this reader would skip "second".
+#[simulated]
+async fn a_saved_clock_stays_valid_if_a_lost_member_is_removed_and_added() {
+    let mut cluster = Cluster::start(Setup {
+        consensus: None,
+        ..Setup::default()
+    });
+    let endpoints = cluster.endpoints();
+    let at = |id: usize| {
+        let options = ClientOptions {
+            timeout: DEADLINE,
+            ..ClientOptions::default()
+        };
+        Client::new([&endpoints[id - 1]], options).unwrap()
+    };
+    works(&endpoints).await;
+    (1..=2).for_each(|id| cluster.kill(id));
+    let client = at(3);
+    client.publish("", ["lost"]).await.unwrap();
+    let saved = client.seen();
+    cluster.kill(3);
+    std::fs::remove_dir_all(cluster.data(3)).unwrap();
+    (1..=2).for_each(|id| cluster.start_member(id));
+
+    succeeds(&endpoints, "member remove 3 --force").await;
+    cluster.start_joining(3);
+    succeeds(&endpoints, "member add 3").await;
+    works(&endpoints).await;
+    at(3).publish("", ["second", "third"]).await.unwrap();
+    let mut reader = at(1).follow(From::After(saved)).await.unwrap();
+    assert_eq!(reader.next().await.unwrap().body, "second");
 }

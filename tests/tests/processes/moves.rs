@@ -84,3 +84,26 @@ async fn a_founder_is_restored_at_a_new_address_while_the_others_keep_running() 
     }
     cluster.finish().await;
 }
+
+#[simulated]
+async fn a_restore_names_the_old_address_of_a_peer_that_has_moved() {
+    let mut cluster = Cluster::start(Setup::default());
+    works(&cluster.endpoints()).await;
+    let [[first, _], [second, _]] = cluster.more_addresses();
+    let moved = [(1, &first), (2, &second)];
+    (1..=3).for_each(|id| cluster.kill(id));
+    for id in [1, 2] {
+        configure(&cluster, id, &moved);
+        cluster.start_member(id);
+    }
+    cluster.leader().await;
+    fs::remove_dir_all(cluster.data(3)).unwrap();
+    let said = String::from_utf8(cluster.restore(3).stderr).unwrap();
+    assert!(
+        said.contains("has moved") && said.contains(cluster.peer_address(1)),
+        "{said}"
+    );
+    configure(&cluster, 3, &moved);
+    let restored = cluster.restore(3);
+    assert!(restored.status.success(), "{restored:?}");
+}

@@ -6,7 +6,9 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate::NodeOptions;
 use quorate::node::RestoreError;
+use quorate::protocol::transport::FetchError;
 use quorate::replica::Unsupported;
 use quorate_kv::Protocol;
 use quorate_process::log;
@@ -42,9 +44,9 @@ Run this on the member's machine, while the member is stopped and all others are
 empty data directory. Then start the member as usual. If the command is interrupted, run it again; the member
 cannot take part in the cluster until it has finished. It is refused while the membership changes.
 
-The key-value store, the registers and the feed are restored completely. The member's transaction store is not
-replicated, so it is lost, and the member cannot take part in transactions until it is removed and added again
-with an empty data directory.
+If you use the feed or transactions, remove the member and add it again instead. A restored member gives the
+numbers of its lost feed messages to new ones, so a reader with a saved clock can skip those. Its transaction
+store is not replicated, so it is lost, and the member cannot take part in transactions.
 If no other member has taken part in a transaction, the member continues with an empty store instead.
 
 Example:
@@ -63,7 +65,7 @@ impl Member {
         let runtime = Runtime::on_all_cores()?;
         let consensus = member.consensus();
         let restored = runtime.block_on(restore(member));
-        restored.map_err(|error| failure(error, consensus))?;
+        restored.map_err(|error| failure(error, consensus, &options))?;
         let restored = writeln!(
             io::stdout(),
             "member {} of cluster {} is restored: start it with quorate node --config {}",
@@ -82,9 +84,9 @@ async fn restore(config: Config) -> Result<(), Error> {
     server.close().await
 }
 
-fn failure(error: Error, consensus: Protocol) -> Failure {
+fn failure(error: Error, consensus: Protocol, options: &NodeOptions) -> Failure {
     match error {
-        Error::Restore(RestoreError::NoAnswer { member, .. }) => {
+        Error::Restore(RestoreError::NoAnswer { member, ref reason }) => {
             let can_replace = Unsupported::check(consensus.name(), Unsupported::MEMBERSHIP_CHANGES);
             let way_out = match can_replace {
                 Ok(()) => "replace both members instead (quorate member replace)",
@@ -93,9 +95,20 @@ fn failure(error: Error, consensus: Protocol) -> Failure {
                      a majority runs (quorate backup save), and restore it into a new cluster"
                 }
             };
+            let listed = options.members.get(&member);
+            let moved = match (reason, listed) {
+                (FetchError::Unreachable | FetchError::NoPeerService, Some(listed)) => format!(
+                    " Start it, or if it has moved, correct its address {} in this configuration.",
+                    listed.peer
+                ),
+                (FetchError::Unreachable | FetchError::NoPeerService, None) => {
+                    " Start it, or if it has moved, add it to this configuration.".to_owned()
+                }
+                _ => String::new(),
+            };
             let member = member.0;
             Failure::Cluster(format!(
-                "{error}. If member {member} has lost its data too, {way_out}"
+                "{error}.{moved} If member {member} has lost its data too, {way_out}"
             ))
         }
         Error::Listen { .. } => {

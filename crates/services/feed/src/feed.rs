@@ -12,6 +12,7 @@ use crate::proto::Skipped;
 use crate::reread;
 use bytes::Bytes;
 use quorate::checksums::Checksums;
+use quorate::node::MembershipStatus::{Joining, Refused};
 use quorate::node::{FoundingError, GroupError};
 use quorate::protocol::driver::{Handle, TrySubmitError};
 use quorate::protocol::{Rejected, View, views};
@@ -427,15 +428,13 @@ impl Feed {
     /// member without its volume from acknowledging messages that its cluster will never get.
     async fn check_cluster(&self) -> Result<(), PublishError> {
         let node = &self.0.node;
-        if node.transport().rival().is_some() {
-            return Err(PublishError::Impaired);
+        // Clients of a node that is not a member can publish elsewhere, so they do not wait.
+        if let Err(Joining(_) | Refused(FoundingError::Removed { .. })) = node.check_founded() {
+            return Err(PublishError::Away);
         }
         tokio::select! {
             biased;
-            founded = node.founded() => founded.map_err(|refusal| match refusal {
-                FoundingError::Removed { .. } => PublishError::Away,
-                _ => PublishError::Impaired,
-            }),
+            may_serve = node.transport().wait_to_serve() => may_serve.then_some(()).ok_or(PublishError::Impaired),
             () = self.stopped() => Err(PublishError::Stopped),
         }
     }
@@ -465,6 +464,7 @@ impl Feed {
         if entered.new {
             let id = state.next_id;
             state.next_id += 1;
+            state.submitted += payloads.len() as u64;
             let command = views::Command::Part(Command::Broadcast { id, payloads });
             self.0.handle.try_submit(command).map_err(|error| {
                 shared.pending.forget(&request.origin);

@@ -97,7 +97,7 @@ impl News {
             match from {
                 From::Now => (state.kept.delivered().clone(), state.kept.position()),
                 From::Kept => (state.kept.gone().clone(), state.kept.gone_to()),
-                From::After(seen) => (seen, 0),
+                From::After(seen) => (state.without_lost(seen), 0),
             }
         };
         News {

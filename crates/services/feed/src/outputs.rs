@@ -44,6 +44,10 @@ pub(crate) struct State {
     /// Requests submitted to the machine, by the id that it answers with.
     pub(crate) asked: HashMap<u64, Origin>,
     pub(crate) next_id: u64,
+    /// The name of this member at its start, if it had one, and the number of its own messages then.
+    at_start: Option<(NodeId, u64)>,
+    /// The number of messages submitted to the machine since the start, which includes refused ones.
+    pub(crate) submitted: u64,
 }
 
 impl State {
@@ -60,6 +64,17 @@ impl State {
     /// Whether there may be messages of `name`: of a member, or a former one.
     pub(crate) fn may_have_published(&self, name: NodeId) -> bool {
         self.view.number > 0 || self.has(name)
+    }
+
+    /// Lowers a count of this member's messages that exceeds all that it can have published. The member has lost those with its
+    /// disk, and gives their numbers to the messages since its start.
+    pub(crate) fn without_lost(&self, mut seen: Clock) -> Clock {
+        if let Some((name, count)) = self.at_start
+            && seen.get(name) > count.saturating_add(self.submitted)
+        {
+            seen.set(name, count);
+        }
+        seen
     }
 
     /// Publishes nothing for a while: this member is to be removed.
@@ -111,6 +126,7 @@ impl Outputs {
         repeat_consumed(&kept, &ends.consume);
         let requests = Requests::recovered(view.name(me), ledger, options.remembered);
         let (told, position) = watch::channel(kept.position());
+        let name = view.has(me).then(|| view.name(me));
         let state = State {
             me,
             view,
@@ -120,6 +136,8 @@ impl Outputs {
             requests,
             asked: HashMap::new(),
             next_id: 0,
+            at_start: name.map(|name| (name, ledger.received().get(name))),
+            submitted: 0,
         };
         let shared = Arc::new(Shared {
             state: Mutex::new(state),

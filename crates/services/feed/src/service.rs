@@ -126,8 +126,13 @@ impl Service for FeedService {
             return Err(elsewhere(stall.message, ""));
         }
         let (sender, responses) = mpsc::channel(RESPONSES_AHEAD);
-        let (news, stall) = (self.feed.follow(from), node.until_disk_stalls());
-        let skipped = self.feed.skipped(news.seen().clone()).await;
+        let (news, stall) = (self.feed.follow(from.clone()), node.until_disk_stalls());
+        // A remote reader keeps its own clock, so a count of lost messages must be refused and not lowered.
+        let seen = match from {
+            From::After(saved) => saved,
+            From::Now | From::Kept => news.seen().clone(),
+        };
+        let skipped = self.feed.skipped(seen).await;
         let skipped = skipped.map_err(|ahead| Status::failed_precondition(ahead.to_string()))?;
         let checksums = self.feed.checksums().cloned();
         task::spawn_for_request(tell(news, skipped, stall, checksums, sender));

@@ -58,3 +58,19 @@ async fn a_second_cluster_serves_neither_publishers_nor_readers() {
         (Err(PublishError::Impaired), false)
     );
 }
+
+#[tokio::test]
+async fn a_member_that_has_yet_to_join_refuses_to_publish_at_once() {
+    let data = DataDir::new().unwrap();
+    let address = || quorate_process::ports::reserve().unwrap().to_string();
+    let listed = [1, 2].map(|id| (NodeId(id), address()));
+    let options = NodeOptions::new("test", NodeId(2), listed, data.path());
+    let mut network = Network::new();
+    network.joins = true;
+    let node = Node::open_in(options, network).await.unwrap();
+    let feed = Feed::start(&node, GROUP, &Options::default()).unwrap();
+    node.connect();
+    let refused = soon(feed.publish("", &["early".into()])).await;
+    assert_eq!(refused, Err(PublishError::Away));
+    node.shutdown().await.unwrap();
+}

@@ -4,7 +4,7 @@ use quorate::NodeId;
 use quorate::node::serve_clients;
 use quorate::task;
 use quorate::testing::{Cluster, simulate};
-use quorate_feed::{Client, ClientOptions, Feed, FeedService, From, Options, PublishError};
+use quorate_feed::{Client, ClientOptions, Feed, FeedService, From, News, Options, PublishError};
 use quorate_test_macros::uses_simulation;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -80,5 +80,48 @@ fn a_reader_gets_the_messages_that_reuse_the_numbers_of_lost_ones() {
         tokio::time::sleep(std::time::Duration::from_secs(10)).await;
         let refused = cluster[THREE].publish("", &["gone".into()]).await;
         assert_eq!(refused, Err(PublishError::Impaired));
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn an_embedded_reader_with_a_saved_clock_gets_the_messages_that_reuse_numbers() {
+    simulate(1, async || {
+        let cluster = Cluster::start(3, |node, _| {
+            Ok(Feed::start(node, GROUP, &Options::default())?)
+        });
+        let mut cluster: Cluster<Feed> = cluster.await.unwrap();
+        let publish = async |feed: &Feed, body: &'static str| {
+            feed.publish("", &[body.into()]).await.unwrap();
+        };
+        let first = async |news: &mut News| {
+            let batches = soon(news.next()).await.unwrap().unwrap();
+            batches[0].posts()[0].body()
+        };
+        publish(&cluster[THREE], "shared").await;
+        first(&mut cluster[ONE].follow(From::Kept)).await;
+        cluster.isolate(THREE);
+        for body in ["lost", "lost too"] {
+            publish(&cluster[THREE], body).await;
+        }
+        let saved = cluster[THREE].status().await.unwrap().delivered;
+        cluster.lose_disk(THREE).await.unwrap();
+        cluster.heal_all();
+        cluster.restart(THREE).await.unwrap();
+
+        let feed = &cluster[THREE];
+        let mut early = feed.follow(From::After(saved.clone()));
+        publish(feed, "second").await;
+        let mut late = feed.follow(From::After(saved));
+        for body in ["third", "fourth"] {
+            publish(feed, body).await;
+        }
+        assert_eq!(first(&mut early).await, "second");
+        assert_eq!(first(&mut late).await, "second");
+
+        // A clock that counts only messages which exist is left alone.
+        let mut resumed = feed.follow(From::After(feed.status().await.unwrap().delivered));
+        publish(feed, "fifth").await;
+        assert_eq!(first(&mut resumed).await, "fifth");
     });
 }
