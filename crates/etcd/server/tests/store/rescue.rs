@@ -268,3 +268,18 @@ fn unusual_values_that_etcd_accepts_do_not_prevent_the_start() {
         }
     });
 }
+
+#[uses_simulation]
+#[test]
+fn the_first_put_after_the_deletion_of_the_directory_is_not_acknowledged() {
+    simulate(1, async || {
+        let (mut member, client) = (start(1, 1, &[]), Client(1, ""));
+        client.put("key", "kept").await;
+        fs::remove_dir_all("m1").unwrap();
+        let put = json!({ "key": base64("other") });
+        let (status, _) = client.send("POST", "/v3/kv/put", "", put).await;
+        assert_ne!(status, 200);
+        client.assert_has("key", "kept").await;
+        kill(&mut member);
+    });
+}
