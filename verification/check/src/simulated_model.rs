@@ -344,7 +344,12 @@ impl<P: Protocol> SimulatedModel<P> {
     }
 
     /// Asks the protocol whether the latest step of `node` may have done what it did.
-    fn stepped(&mut self, node: usize, host: &Host<P::Machine>) -> Result<(), Violation> {
+    fn stepped(
+        &mut self,
+        node: usize,
+        host: &Host<P::Machine>,
+        is_judged_next: bool,
+    ) -> Result<(), Violation> {
         let (before, after) = (self.machines[node].get(&self.state, node), &host.machine);
         if before == Some(after) {
             return Ok(());
@@ -359,9 +364,9 @@ impl<P: Protocol> SimulatedModel<P> {
                 self.state.set_clients(clients);
             }
         }
-        self.machines[node] = match host.own().len() {
-            0 => Latest::Pending,
-            _ => Latest::Kept(after.clone()),
+        self.machines[node] = match is_judged_next {
+            true => Latest::Pending,
+            false => Latest::Kept(after.clone()),
         };
         Ok(())
     }
@@ -520,7 +525,7 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         match (what, view.host(node)) {
             (Happened::Stepped, Some(host)) => {
                 self.count_event(&RunEvent::Stepped(&host.machine));
-                self.stepped(node, host)
+                self.stepped(node, host, view.is_between_steps(node))
             }
             (Happened::LostDisk, _) => {
                 let id = self.protocol.nodes()[node];
@@ -586,9 +591,9 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
 
     /// Messages of a node to itself are part of the step that sent them, so a state has none of them.
     fn event_ended(&mut self, view: View<'_, P::Machine>, node: usize) -> Result<(), Violation> {
-        match view.host(node) {
-            Some(host) if host.own().len() == 0 => self.judge(view, node),
-            _ => Ok(()),
+        match view.is_between_steps(node) {
+            true => self.judge(view, node),
+            false => Ok(()),
         }
     }
 

@@ -501,6 +501,13 @@ impl<'a, M: Machine> View<'a, M> {
         node.into_iter().flat_map(|node| node.disk.unsynced())
     }
 
+    /// Whether a node runs, knows of all its syncs, and has stepped its messages to itself. A search has only such states.
+    #[doc(hidden)]
+    pub fn is_between_steps(self, node: usize) -> bool {
+        let up = self.0.get(node).and_then(|node| node.up.as_ref());
+        up.is_some_and(|up| up.synced == 0 && up.host.own().len() == 0)
+    }
+
     /// Whether a node has this timer armed.
     pub fn is_armed(self, node: usize, timer: M::Timer) -> bool {
         let up = self.0.get(node).and_then(|node| node.up.as_ref());

@@ -472,15 +472,16 @@ impl<S: Subject> World<S> {
         if paused {
             return Ok(());
         }
-        let mut synced = std::mem::take(&mut up.synced);
+        let synced = up.synced;
         let mut turn = Turn::new(Moment(self.now), &up.turn.timers);
         self.begin_turn(node, synced);
-        while synced > 0 {
+        while self.count(node, |up| usize::from(up.synced > 0)) > 0 {
             self.step_own(node, &mut turn)?;
-            let records = std::mem::take(&mut synced);
+            let mut left = self.take(node, |up| Some(up.synced)).unwrap_or(0);
             self.with(node, |host, _, _, env| {
-                synced = host.synced_until_own(records, env);
+                left = host.synced_until_own(left, env)
             });
+            self.take(node, |up| Some(std::mem::replace(&mut up.synced, left)));
             self.release(node)?;
         }
         let events = if room {
