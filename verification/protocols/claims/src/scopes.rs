@@ -124,10 +124,7 @@ pub(crate) fn scenario(name: &str, system: &System) -> Scenario<Node> {
         return scenario;
     }
     // Clients keep no disk here, so a higher budget of crashes must not apply to them.
-    scenario.bound("crashes of clients", 0, |state| {
-        let mut clients = state.nodes().skip(RESOURCE.0 as usize);
-        state.spent().crashes == 0 || clients.all(|node| node.up().is_some())
-    })
+    scenario.never_crashing((RESOURCE.0 + 1..=nodes).map(NodeId))
 }
 
 /// One client for each limit of holders.

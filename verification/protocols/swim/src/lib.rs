@@ -196,6 +196,11 @@ impl Protocol for SwimModel {
         &self.bounds
     }
 
+    /// A real member restarts with its latest roster, but the model's configuration is fixed.
+    fn may_crash(&self, node: NodeId) -> bool {
+        !self.limits.removes || node != NodeId(1)
+    }
+
     fn lost_disks(&self) -> u8 {
         self.limits.lost_disks
     }
