@@ -292,12 +292,13 @@ pub(super) async fn save(
             Groups::new(KV, REGISTERS, FEED).with_available(AVAILABLE),
         )
     });
-    accepted.validate(&source).await?;
     let bar = progress("saved");
     let saved =
         backup::save_what_is_left(&source, scope, file, &|done, all| show(&bar, done, all)).await;
     bar.finish_and_clear();
     let saved = saved.map_err(failure)?;
+    // A name that has become unknown must not cost a nightly job its file.
+    accepted.validate(&source).await?;
     if member.is_some() {
         note!("quorate: writes that reached only other members are not in the file");
     }

@@ -16,8 +16,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// The interval at which a member checks its store and its connections.
+/// The interval at which a member checks its connections.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The store is read at every so many checks, because that copies its recent changes under its lock.
+const CHECKS_PER_READ: u64 = 20;
 
 /// The interval at which a failed change of a file is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -73,9 +76,13 @@ impl Store {
 /// Sends a report when it changes or may have been lost. It is not periodic, because release 0.9 logs a warning for each one.
 async fn send_reports(store: Store, transport: Transport, group: GroupId) {
     let (mut may_have_keys, mut sent) = (true, BTreeMap::new());
-    loop {
+    for check in 0_u64.. {
         // A store that refuses writes stays empty.
-        may_have_keys = may_have_keys && store.may_have_keys();
+        if may_have_keys && check.is_multiple_of(CHECKS_PER_READ) {
+            let store = store.clone();
+            let read = task::spawn_blocking(move || store.may_have_keys());
+            may_have_keys = read.await.unwrap_or(true);
+        }
         let earlier = std::mem::take(&mut sent);
         let peers = transport.stats().into_iter();
         for (peer, link) in peers.filter(|(_, link)| link.connected) {

@@ -42,7 +42,7 @@ impl Node {
                 format!(
                     "member {own} refuses clients, because its cluster was founded without member {rival}, which has the data of an \
                  earlier one. If volumes were missing, stop the new cluster, and start its members with those volumes. To keep the \
-                 new cluster instead, create the file {}, on this member only",
+                 new cluster instead, create the file {}, and none on another member",
                     path(ACCEPT_FILE)
                 )
             }

@@ -342,8 +342,7 @@ impl Levels for LevelsService {
         let policy = space.policy();
         let operation = match request.value {
             None => {
-                let space = self.kv.replica.node().check_space();
-                if space.is_err_and(|full| full.is_directory_lost()) {
+                if self.kv.replica.node().lacks_directory() {
                     self.check_room()?;
                 }
                 policy.delete()
