@@ -306,6 +306,22 @@ fn list_only_first(cluster: &Cluster) {
     });
 }
 
+#[simulated]
+async fn a_founder_that_lists_only_itself_serves_nobody_without_its_volume() {
+    let mut cluster = Cluster::create_founded(Setup::default());
+    fs::remove_dir_all(cluster.data(1)).unwrap();
+    list_only_first(&cluster);
+    cluster.start_member(1);
+    let first = &cluster.endpoints()[..1];
+    for command in [
+        "lock deploy --within 0 --timeout 3 -- true",
+        "kv get key --timeout 3",
+    ] {
+        let (_, said) = run(first, command).await;
+        assert!(said.contains("mount its volume"), "{command}: {said}");
+    }
+}
+
 /// Stops all members, and starts member 1 as a new cluster of one.
 async fn rebuild_alone(cluster: &mut Cluster) {
     for id in cluster.ids() {
