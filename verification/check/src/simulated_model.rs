@@ -511,7 +511,9 @@ impl<P: Protocol> Subject for SimulatedModel<P> {
         what: Happened,
     ) -> Result<(), Violation> {
         self.feed(node, |feed, notify| match (what, view.host(node)) {
-            (Happened::Started | Happened::Stepped, Some(host)) => feed.stepped(host, notify),
+            (Happened::Started | Happened::Stepped, Some(host)) => {
+                feed.stepped(host, view.unsynced(node).count() as u64, notify);
+            }
             (Happened::Crashed, _) => feed.crashed(),
             _ => {}
         });

@@ -33,17 +33,19 @@ impl<M: Machine> Feed<M> {
         }
     }
 
-    /// The node has started or has made a step. Its gate knows of every sync by then.
-    pub(crate) fn stepped(&mut self, host: &Host<M>, notify: Notify<'_, M>) {
+    /// The node has started or has made a step. Its disk lacks `unsynced` records, but its gate may not know of every sync yet.
+    pub(crate) fn stepped(&mut self, host: &Host<M>, unsynced: u64, notify: Notify<'_, M>) {
+        let durable = host.gate().unsynced().saturating_sub(unsynced);
         let mut known = self.waiting.each_ref().map(VecDeque::len);
-        for (records, promise) in host.gate().waiting_for_records() {
+        let waiting = host.gate().waiting_for_records();
+        for (records, promise) in waiting.filter(|(records, _)| *records > durable) {
             let queue = match promise {
                 Promise::Send { to, .. } if *to == self.node => 2,
                 Promise::Send { .. } => 0,
                 Promise::Output(_) => 1,
             };
             match known[queue] {
-                0 => self.waiting[queue].push_back((records, promise.clone())),
+                0 => self.waiting[queue].push_back((records - durable, promise.clone())),
                 _ => known[queue] -= 1,
             }
         }
@@ -151,7 +153,7 @@ mod tests {
         let mut host = Host::start(NodeId(1), &(), &0, &mut Nowhere);
         for event in [Event::Command(1), Event::Command(2), Event::Timeout(())] {
             host.step(&(), event, &mut Effects::new(), &mut Nowhere);
-            feed.stepped(&host, &mut notify);
+            feed.stepped(&host, host.gate().unsynced(), &mut notify);
         }
         feed.synced(&[1], &mut notify);
         feed.synced(&[2], &mut notify);
