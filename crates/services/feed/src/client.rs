@@ -185,8 +185,11 @@ impl Client {
                     tried.push(new);
                 }
             }
+            // An attempt that the deadline cuts off would turn a known refusal into an unknown outcome.
+            let is_late = deadline.saturating_duration_since(Instant::now()) < 3 * PAUSE;
             let deadline = Deadline::from(deadline);
             if strangers >= homes.len()
+                || is_late
                 || !during(wait_span!("back off"), deadline.pause(PAUSE)).await
             {
                 return Err(ClientError::Unavailable { tried });
