@@ -157,7 +157,7 @@ async fn restart_with_defaults(cluster: &mut Cluster, ids: &[u32]) {
         cluster.start_member(id);
     }
     cluster.leader().await;
-    sleep(Duration::from_secs(5)).await;
+    sleep(Duration::from_secs(15)).await;
 }
 
 #[simulated]
@@ -205,7 +205,7 @@ async fn an_unknown_name_of_an_omission_is_refused() {
         ("backup save file", "nonsense"),
         ("backup save file", "feed"),
         ("backup save file --config member3.toml", "group-1"),
-        ("kv snapshot save file", "ap_spaces"),
+        ("kv snapshot save keys", "ap_spaces"),
     ] {
         let (code, _, errors) = run(&cluster, &cluster, &format!("{save} --without {name}"));
         let is_explained = errors.contains(name) && errors.contains("absent-members");

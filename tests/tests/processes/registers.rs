@@ -99,6 +99,10 @@ async fn a_register_never_changes_whoever_is_killed() {
         recording.more(dice.random_range(1..=operations())).await;
         kill_some(&mut cluster, &recording, &mut dice).await;
     }
+    // The drawn outages may all be too short for a client to give up.
+    [1, 2].into_iter().for_each(|id| cluster.kill(id));
+    sleep(Duration::from_millis(300)).await;
+    [1, 2].into_iter().for_each(|id| cluster.start_member(id));
     recording.more(operations()).await;
     let mut history = recording.stop().await;
     for member in each(&cluster) {

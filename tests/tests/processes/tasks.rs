@@ -1,7 +1,7 @@
 //! The lasting tasks of members and collectors. `quorate-etcd` has the same test in its own package.
 
 use quorate_certificates::{Authority, Issued};
-use quorate_tests::cluster::{Cluster, Setup};
+use quorate_tests::cluster::{Cluster, Setup, UNREPLICATED_TRANSACTIONS};
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::CollectorCluster;
 use quorate_tests::{binary, programs, simulated, tasks};
@@ -48,7 +48,10 @@ async fn tasks_of_a_member() -> BTreeSet<String> {
     let [[metrics, _]] = cluster.more_addresses();
     let keys = format!("metrics = '{metrics}'\nsagas.participants = ['http://127.0.0.1:9']\n");
     // The middle member both dials and accepts.
-    cluster.write_config(2, |config| keys + &config);
+    // Only a member that refuses the keys of transactions records who has some.
+    cluster.write_config(2, |config| {
+        keys + &config.replace(UNREPLICATED_TRANSACTIONS, "")
+    });
     for id in cluster.ids() {
         cluster.start_member(id);
     }
