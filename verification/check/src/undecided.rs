@@ -80,7 +80,8 @@ fn reasons_and_advice(runs: &[Run]) -> (String, String) {
     let reasons = std::mem::take(&mut text);
     if is_stalled {
         text += "Either the protocol is stuck after these steps, or the bound ends a run that would reach the goal. Keep the bounded\n\
-                 number from growing in the model, or see \"Liveness and bounds\" in Quorate's docs/checker/verdicts.md.\n";
+                 number from growing in the model, or see \"Liveness and bounds\" in Quorate's docs/checker/verdicts.md.\n\
+                 If the number counts retries, use `with_liveness(|it| it.continue_beyond_bounds())`.\n";
     }
     if is_vacuous {
         text += "Such a search cannot find a violation that needs the missing steps. Widen the bound (--bound NAME=LIMIT), or declare\n\

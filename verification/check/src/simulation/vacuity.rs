@@ -199,7 +199,7 @@ fn omission(fault: OmittedFault) -> &'static str {
         }
         OmittedFault::AbsentPeer => {
             "a restore or repair can wait for ever for a node that stays down, but a simulated one does not\n\
-             simulate the two faults in separate models, or accept the risk with `assume_intact_disks()`"
+             simulate the two faults in separate models, or accept the risk: `with_liveness(|it| it.assume_intact_disks())`"
         }
     }
 }

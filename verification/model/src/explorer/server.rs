@@ -241,11 +241,12 @@ impl Explorer<'_> {
             return self.refusal(format!("There is no configuration “{title}” here."));
         };
         let configuration = self.for_property(configuration, &counterexample.violates);
-        let own = &mut self.configurations[configuration];
+        let (own, mut is_replaced) = (&mut self.configurations[configuration], false);
         if promises(own, &counterexample.violates)
             && let Some(lasso) = own.subject.lasso(&counterexample)
         {
             own.remember(&lasso);
+            is_replaced = counterexample.steps != lasso.steps;
             counterexample.steps = lasso.steps;
         }
         let own = &self.configurations[configuration];
@@ -273,6 +274,11 @@ impl Explorer<'_> {
                 line(&one.name) == counterexample.violates
                     && one.holds != (one.expectation == Expectation::Always)
             });
+        if is_replaced {
+            let remark =
+                "This run violates the file's property, but has other steps than the file.";
+            place.view.wrong = Some(remark.to_owned());
+        }
         place.unreached = (!is_reached).then(|| counterexample.violates.clone());
         place
     }

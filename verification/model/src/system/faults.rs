@@ -40,7 +40,7 @@ pub(crate) fn omitted_disk_faults<P: Protocol>(
 ) -> Option<String> {
     let has_faults = protocol.lost_disks() > 0 || protocol.damaged_records() > 0;
     let reason = "the model loses disks or damages records, and a liveness search does not\n\
-                  check liveness in a model without these faults, or accept the risk with `assume_intact_disks()`";
+                  check liveness in a model without these faults, or accept the risk: `with_liveness(|it| it.assume_intact_disks())`";
     (has_faults && liveness.includes_disk_faults()).then(|| reason.to_owned())
 }
 

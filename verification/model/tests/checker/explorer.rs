@@ -246,6 +246,9 @@ fn lasso_has_its_cycle_after_a_search_or_from_a_file() {
     for part in ["title", "steps", "cycle"] {
         assert_eq!(opened[part], place[part]);
     }
+    assert!(opened["wrong"].is_null(), "{opened}");
+    let changed = body(&ask(address, "POST", "/state", &(file + "\nnonsense")));
+    assert!(changed["wrong"].to_string().contains("other steps"));
 }
 
 #[test]
