@@ -248,9 +248,8 @@ async fn other_writes_leave_room_for_the_checkpoint_of_the_store_for_transaction
         let outcome = store.run(id, &[put(1), put(2)], Mode::Blocking).await;
         assert!(matches!(outcome, Ok(Outcome::Committed)), "{outcome:?}");
     }
-    // This includes 4 MiB for the oldest file of the log, which a single record of any group can keep.
     for id in [1, 2] {
-        cluster.host(id).limit_disk(Some(18 << 20));
+        cluster.host(id).limit_disk(Some(14 << 20));
     }
     sleep(2 * NOTICE_TIME).await;
 

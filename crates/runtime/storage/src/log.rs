@@ -458,12 +458,14 @@ impl RecordLog {
         self.0.shared.queue.retention(Retention::delete_early);
     }
 
-    /// About how many bytes of the log stay on the disk because `group` needs a batch before them; bytes in the same file as
-    /// that batch do not count. A group that holds back much more than it needs should append what it needs once more, and
-    /// release what is before. The result is `u64::MAX` while the group needs a batch that is [unreadable](RecordLog::unreadable).
+    /// About how many bytes of the log stay on the disk because `group` needs a batch before them; the file with that batch counts
+    /// only during a [shortage](RecordLog::shortage), if it is sealed and mostly garbage. A group that holds back much more than it
+    /// needs should append what it needs once more, and release what is before.
+    ///
+    /// The result is `u64::MAX` while the group needs a batch that is [unreadable](RecordLog::unreadable).
     pub fn held_back_bytes(&self, group: GroupId) -> u64 {
-        let queue = &self.0.shared.queue;
-        queue.retention(|retention| retention.held_back(group))
+        let (queue, sparse_bytes) = (&self.0.shared.queue, self.sparse_bytes());
+        queue.retention(|retention| retention.held_back(group, sparse_bytes))
     }
 
     /// About how many bytes of batches are on the disk, released or not, until their files are deleted.

@@ -146,6 +146,8 @@ pub(crate) struct Retention {
     groups: HashMap<u64, Progress>,
     /// Those with needed batches, and the one that is written to; oldest first.
     segments: VecDeque<Segment>,
+    /// The file that the latest deletion has ended. No later file is in `segments` until the next round.
+    ended_file: Option<u64>,
     /// Bytes of the files before `segments`, which are yet to be deleted.
     dead_bytes: u64,
     /// Deleting is put off until it frees this much: it ends the file that is written to.
@@ -309,6 +311,7 @@ impl Retention {
     /// Files with smaller numbers than `first` are gone.
     pub(crate) fn deleted(&mut self, first: u64) {
         self.segments.retain(|file| file.number >= first);
+        self.ended_file = self.segments.back().map(|file| file.number);
         self.dead_bytes = 0;
     }
 
@@ -400,11 +403,20 @@ impl Retention {
     }
 
     /// Bytes in the files after the one with the first batch that the group needs; the maximum if it needs an unreadable one.
-    pub(crate) fn held_back(&self, group: GroupId) -> u64 {
+    /// That first file counts too if it is sealed and has more than `sparse_bytes`.
+    pub(crate) fn held_back(&self, group: GroupId, sparse_bytes: u64) -> u64 {
         if self.unreadable.contains_key(&group.0) {
             return u64::MAX;
         }
-        self.files_from(group).skip(1).map(|file| file.bytes).sum()
+        let mut files = self.files_from(group);
+        let first = files.next().filter(|file| file.bytes > sparse_bytes);
+        let first = first.filter(|file| self.is_sealed(file));
+        first.into_iter().chain(files).map(|file| file.bytes).sum()
+    }
+
+    fn is_sealed(&self, file: &Segment) -> bool {
+        let is_followed = (self.segments.back()).is_some_and(|last| file.number < last.number);
+        is_followed || self.ended_file == Some(file.number)
     }
 
     /// Bytes in the files before the one with the first batch that the group needs.
@@ -421,7 +433,7 @@ impl Retention {
         })
     }
 
-    /// The groups that hold back at least `bytes`, each with its amount.
+    /// The groups that hold back at least `bytes` after their first files, each with that amount.
     pub(crate) fn holding_back(&self, bytes: u64) -> Vec<(GroupId, u64)> {
         let mut after: u64 = self.segments.iter().map(|file| file.bytes).sum();
         let unreadable = self.unreadable.keys();
@@ -506,14 +518,14 @@ mod tests {
     #[test]
     fn a_group_holds_back_the_files_after_its_first_needed_batch() {
         let mut retention = three_files();
-        let held = |retention: &Retention| [A, B].map(|group| retention.held_back(group));
+        let held = |retention: &Retention| [A, B].map(|group| retention.held_back(group, u64::MAX));
         // The first file has 200 bytes, which both need.
         assert_eq!(held(&retention), [200, 200]);
         retention.release(A, 2);
         assert_eq!(held(&retention), [0, 200]);
         retention.release(B, 1);
         assert_eq!(held(&retention), [0, 0]);
-        assert_eq!(retention.held_back(GroupId(77)), 0);
+        assert_eq!(retention.held_back(GroupId(77), 0), 0);
     }
 
     #[test]

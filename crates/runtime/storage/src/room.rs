@@ -239,6 +239,18 @@ impl RecordLog {
         }
     }
 
+    /// The size above which a sealed file is worth a rewrite of the groups that begin in it; the maximum without a shortage.
+    ///
+    /// The copies of all groups together fill at most half of such a file. So the file that these rewrites leave is below the
+    /// limit, and causes no further ones.
+    pub(crate) fn sparse_bytes(&self) -> u64 {
+        let space = &self.shared().space;
+        match space.shortage() {
+            Some(_) => space.rooms.group_bytes.load(Relaxed).saturating_mul(2),
+            None => u64::MAX,
+        }
+    }
+
     /// Wakes `watcher` after each measurement of the free space. Only the first call has an effect.
     #[doc(hidden)]
     pub fn watch_space(&self, watcher: Waker) {

@@ -34,7 +34,7 @@ impl RecordLog {
         self.shared().queue.retention(|all| all.groups())
     }
 
-    /// The groups that [hold back](RecordLog::held_back_bytes) at least `bytes`, each with its amount.
+    /// The groups that [hold back](RecordLog::held_back_bytes) at least `bytes` after their first files, each with that amount.
     #[doc(hidden)]
     pub fn holding_back(&self, bytes: u64) -> Vec<(GroupId, u64)> {
         let queue = &self.shared().queue;

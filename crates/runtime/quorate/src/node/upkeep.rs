@@ -68,6 +68,15 @@ pub(super) async fn run(node: Weak<Inner>, lifecycle: Lifecycle) {
         if !holding.is_empty() || shortage.is_some() || node.check_memory().is_err() {
             node.0.pressure.send_replace(());
         }
+        if shortage.is_some() {
+            // This measure includes a group's first file. Unused groups are not moved for it: they have no rooms, so their
+            // copies could pass for garbage and be moved again and again.
+            for group in node.0.log.groups() {
+                if node.0.log.held_back_bytes(group) >= Shortage::HELD_BACK_BYTES {
+                    node.wake_if_running(group);
+                }
+            }
+        }
         for (group, bytes) in holding {
             // The maximum means that the group has an unreadable batch, so it cannot be moved.
             let is_due = bytes < u64::MAX && postponed.get(&group).is_none_or(|due| bytes >= *due);

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use quorate_lockstep::{Host, simulate};
-use quorate_storage::{Faults, Options};
+use quorate_storage::{Faults, GroupId, Options};
 use quorate_test_macros::uses_simulation;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -50,6 +50,43 @@ fn a_shortage_is_told_before_the_disk_is_full_and_ends_by_itself() {
 
     probe.faults.set_free_bytes(4000);
     until("no shortage", || probe.log.shortage().is_none());
+}
+
+#[test]
+fn a_shortage_asks_for_one_rewrite_of_a_small_group_in_a_sealed_file_of_garbage() {
+    let (temp, small) = (tempfile::tempdir().unwrap(), GroupId(1));
+    let mut probe = open(temp.path(), 100_000);
+    let log = probe.log.clone();
+    let held_back = || log.held_back_bytes(small);
+    probe.append_all(&[batch(1, "a vote"), batch(2, &"x".repeat(6000))]);
+    log.release(GroupId(2), 1);
+    probe.faults.set_free_bytes(3000);
+    until("a shortage", || log.shortage().is_some());
+    assert_eq!(held_back(), 0, "a copy would go to the same file");
+
+    log.delete_released();
+    until("the sealed file counts", || held_back() > 6000);
+    probe.faults.set_free_bytes(100_000);
+    until("no shortage", || log.shortage().is_none());
+    assert_eq!(held_back(), 0);
+    probe.faults.set_free_bytes(3000);
+    until("the file counts again", || held_back() > 6000);
+
+    // The next file is as large and is sealed too, but it has only copies that are needed.
+    let room = log.room(Some(GroupId(2)));
+    room.set(6000);
+    probe.faults.set_free_bytes(9500);
+    probe.append_all(&[batch(1, "a vote"), batch(2, &"x".repeat(6000))]);
+    let first = segments(temp.path()).remove(0);
+    log.release(small, 1);
+    log.delete_released();
+    until("the first file is deleted", || !first.exists());
+    until("the room counts", || {
+        log.shortage().is_some_and(|it| it.needed_bytes >= 10_000)
+    });
+    assert_eq!(held_back(), 0);
+    drop(room);
+    until("garbage counts", || held_back() > 6000);
 }
 
 #[test]
