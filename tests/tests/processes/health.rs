@@ -357,6 +357,23 @@ async fn the_first_write_after_the_deletion_of_the_directories_is_not_acknowledg
 }
 
 #[simulated]
+async fn a_transaction_is_not_acknowledged_after_the_deletion_of_a_participants_directory() {
+    let mut answers = Vec::new();
+    // A periodic check may find the loss before the vote does, and the participant then refuses.
+    for pause_ms in [1000, 1300, 1600] {
+        let it = Watched::start("raft").await;
+        let [lost, intact] = it.followers;
+        let deposit = |at| format!("txn deposit {at}/alice 1 --coordinator {}", it.leader);
+        it.succeeds(&deposit(lost));
+        sleep(Duration::from_millis(pause_ms)).await;
+        std::fs::remove_dir_all(it.cluster.data(lost)).unwrap();
+        answers.push(it.run(&format!("{} --timeout 3", deposit(lost))));
+        it.succeeds(&deposit(intact));
+    }
+    assert!(answers.iter().all(|(code, _)| *code != 0), "{answers:?}");
+}
+
+#[simulated]
 async fn the_scrub_names_a_damaged_store_for_transactions() {
     let it = Watched::start("raft").await;
     let [id, _] = it.followers;

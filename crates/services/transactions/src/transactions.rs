@@ -334,12 +334,14 @@ impl Transactions {
             mode = Mode::NonBlocking;
         }
         let spans = spans::follow(&self.0.traced, id.request(), mode, self.0.node.id());
+        let involved = work.iter().map(|(member, _)| *member);
+        let involved = Vec::from_iter(involved.chain([id.coordinator]));
         let end = |outcome| {
-            // The sync of the decision may have been the first to show the loss.
+            // The sync of a vote or of the decision may have been the first to show the loss. A participant reports it before
+            // that vote.
+            let is_lost = |member: &NodeId| self.0.node.is_directory_lost_at(*member);
             let outcome = match outcome {
-                Ok(Outcome::Committed) if self.0.node.log().has_lost_directory() => {
-                    Err(RunError::Unknown)
-                }
+                Ok(Outcome::Committed) if involved.iter().any(is_lost) => Err(RunError::Unknown),
                 outcome => outcome,
             };
             if let Some(spans) = &spans {

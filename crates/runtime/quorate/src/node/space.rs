@@ -196,6 +196,16 @@ impl Node {
         self.may_lack_directory() && shortage().is_some_and(|it| it.is_directory_lost())
     }
 
+    /// Whether `member` is this node and has lost its data directory, or is a peer that has reported such a loss.
+    #[doc(hidden)]
+    pub fn is_directory_lost_at(&self, member: NodeId) -> bool {
+        if member == self.id() {
+            return self.0.log.has_lost_directory();
+        }
+        let shortage = || self.peer_room(member).1.and_then(NoRoom::of_disk);
+        self.has_short_peer() && shortage().is_some_and(|it| it.is_directory_lost())
+    }
+
     /// Checks that a majority of the cluster's voters has room, with or without this member.
     #[doc(hidden)]
     pub fn check_majority_room(&self) -> Result<(), NoRoom> {
