@@ -305,6 +305,29 @@ async fn job_tokens_increase_across_restores_and_a_return_to_older_copies() {
 }
 
 #[simulated]
+async fn job_tokens_stay_above_the_base_of_the_program() {
+    const BASE: u64 = 1000;
+    let old = Program::start(1).await;
+    old.set(0, &["mail"]).await;
+    old.backup(&old.cluster, "save monday", 0);
+    let files = old.stop().await;
+
+    let new = Program::start(1).await;
+    for member in &new.members {
+        member.queue.node().resume_jobs(BASE);
+    }
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let token = TOKEN.load(SeqCst);
+    assert!(token > BASE, "{token}");
+    new.backup(&files, "restore monday", 0);
+    until("the restore's base applies", || {
+        TOKEN.load(SeqCst) > token + BASE
+    })
+    .await;
+    new.stop().await;
+}
+
+#[simulated]
 async fn status_and_metrics_show_a_rollout() {
     let mut program = Program::start(1).await;
     let has_rollout = |program: &Program, text: &str| {

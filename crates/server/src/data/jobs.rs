@@ -38,7 +38,7 @@ impl Jobs {
     /// The jobs wait until `store` has caught up.
     pub(super) fn start(store: Replica<Map>) -> Arc<Self> {
         let node = store.node().clone();
-        node.pause_jobs();
+        node.set_restored_job_base(None);
         let updating = Mutex::default();
         let jobs = Arc::new(Jobs { store, updating });
         let followed = jobs.clone();
@@ -75,10 +75,7 @@ impl Jobs {
     async fn update(&self) -> bool {
         let _updating = self.updating.lock().await;
         let base = self.store.look(base).await.flatten();
-        match base {
-            Some(base) => self.store.node().resume_jobs(base),
-            None => self.store.node().pause_jobs(),
-        }
+        self.store.node().set_restored_job_base(base);
         base.is_some()
     }
 }

@@ -73,7 +73,7 @@ where
     /// be missing: they were on the lost disks alone.
     ///
     /// A new group cannot tell this state from an initial one, so its terms begin again. If its jobs use fencing tokens, call
-    /// [`Node::resume_jobs`](crate::Node::resume_jobs).
+    /// [`Node::resume_jobs`](crate::Node::resume_jobs), also in a program on `quorate-server`.
     ///
     /// A new group begins with version 1, and so calls [`StateMachine::migrate`] on this state again. The salvage fails if
     /// that would repeat a migration which the state already has.

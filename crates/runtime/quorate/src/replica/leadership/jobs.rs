@@ -40,6 +40,8 @@ pub(crate) struct JobBase {
 
 struct Wanted {
     base: Option<u64>,
+    /// The base that a server derives from its store; `None` during a restore.
+    restored_base: Option<u64>,
     is_second_cluster: bool,
 }
 
@@ -48,6 +50,7 @@ impl Default for JobBase {
         JobBase {
             wanted: Mutex::new(Wanted {
                 base: Some(0),
+                restored_base: Some(0),
                 is_second_cluster: false,
             }),
             in_effect: watch::Sender::new(Some(0)),
@@ -57,7 +60,6 @@ impl Default for JobBase {
 
 impl Node {
     /// Cancels the [jobs](crate::Replica::while_leader) of this node's replicas, and starts none until [`Node::resume_jobs`].
-    /// `quorate-server` calls both functions itself.
     pub fn pause_jobs(&self) {
         self.control_jobs(|it| it.base = None);
     }
@@ -71,6 +73,12 @@ impl Node {
         self.control_jobs(|it| it.base = Some(base));
     }
 
+    /// Like [`Node::resume_jobs`], or [`Node::pause_jobs`] for `None`, but independent of the program's calls. The higher base applies.
+    #[doc(hidden)]
+    pub fn set_restored_job_base(&self, base: Option<u64>) {
+        self.control_jobs(|it| it.restored_base = base);
+    }
+
     /// A second cluster of one keeps its leader, whose jobs would run beside those of the real cluster.
     pub(crate) fn pause_jobs_if(&self, is_second_cluster: bool) {
         self.control_jobs(|it| it.is_second_cluster = is_second_cluster);
@@ -80,7 +88,9 @@ impl Node {
         let JobBase { wanted, in_effect } = &self.replicas().job_base;
         let mut wanted = wanted.lock();
         change(&mut wanted);
-        let base = wanted.base.filter(|_| !wanted.is_second_cluster);
+        let bases = wanted.base.zip(wanted.restored_base);
+        let base = bases.map(|(own, restored)| own.max(restored));
+        let base = base.filter(|_| !wanted.is_second_cluster);
         in_effect.send_if_modified(|current| std::mem::replace(current, base) != base);
     }
 
