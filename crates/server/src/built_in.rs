@@ -15,6 +15,7 @@ use quorate_kv::Map;
 use quorate_register::{RegisterService, Registers};
 use quorate_transactions::{
     ContradictionsService, Groups, RetiredStore, Store, Transactions, TransactionsService,
+    report_keys,
 };
 use tonic::Status;
 use tonic::body::Body;
@@ -243,7 +244,7 @@ fn transactions(name: &str, kv: &Replica<Map>, starting: &Starting<'_>) -> Resul
         Err(_) if node.has_lost(TRANSACTIONS) => return Ok(lost_transactions(name, kv, remains)),
         started => started?,
     };
-    store.report_keys(node, TRANSACTION_KEYS);
+    report_keys(node, TRANSACTION_KEYS, Some(store.clone()));
     let (watched, scrubbed) = (transactions.clone(), store.clone());
     let registers = starting.registers.get().expect("the registers start first");
     let views = TransactionViews::start(transactions.clone(), registers, kv);
@@ -289,7 +290,7 @@ fn lost_transactions(name: &str, kv: &Replica<Map>, remains: Vec<Bytes>) -> Serv
                 .descriptors(quorate_transactions::proto::FILE_DESCRIPTOR_SET)
                 .policy(access::transactions());
         }
-        Ok(None) => {}
+        Ok(None) => report_keys(kv.node(), TRANSACTION_KEYS, None),
         Err(error) => {
             tracing::error!(%error, "the keys of the store for transactions cannot be read")
         }

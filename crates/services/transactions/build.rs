@@ -12,6 +12,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     std::fs::write(encoded, descriptors.encode_to_vec())?;
     tonic_prost_build::configure()
         .bytes(".")
+        .btree_map(".")
         .emit_rerun_if_changed(false)
         .compile_fds(descriptors)?;
     Ok(())

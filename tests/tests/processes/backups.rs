@@ -168,11 +168,7 @@ async fn an_absent_member_fails_a_backup_only_while_it_has_keys_of_transactions(
     restart_with_defaults(&mut cluster, &[1, 2, 3]).await;
     cluster.kill(3);
     restart_with_defaults(&mut cluster, &[1, 2]).await;
-    let (code, _, errors) = run(&cluster, &cluster, "backup save file --timeout 60");
-    assert!(
-        code == 1 && errors.contains("--without 'transactions'"),
-        "{errors}"
-    );
+    assert_backup_lacks_keys(&cluster);
 
     restart_with_defaults(&mut cluster, &[3]).await;
     let mut delete = Cluster::quorate();
@@ -194,6 +190,62 @@ async fn a_plain_key_value_cluster_is_saved_while_a_member_is_down() {
     done(&cluster, &cluster, "backup save file");
     restart_with_defaults(&mut cluster, &[1, 2]).await;
     done(&cluster, &cluster, "backup save file");
+}
+
+#[simulated]
+async fn a_new_cluster_is_saved_without_a_founder_that_has_never_reported() {
+    for without in [&[][..], &[3]] {
+        let mut cluster = Cluster::create(Setup::default());
+        cluster.defer_init();
+        for id in [1, 2, 3].into_iter().filter(|id| !without.contains(id)) {
+            cluster.write_config(id, |config| config.replace(UNREPLICATED_TRANSACTIONS, ""));
+            cluster.start_member(id);
+        }
+        cluster.init(without);
+        if cluster.runs(3) {
+            cluster.kill(3);
+        }
+        done(&cluster, &cluster, "backup save file");
+    }
+}
+
+fn assert_backup_lacks_keys(cluster: &Cluster) {
+    let (code, _, errors) = run(cluster, cluster, "backup save file --timeout 60");
+    assert!(
+        code == 1 && errors.contains("--without 'transactions'"),
+        "{code}: {errors}"
+    );
+}
+
+#[simulated]
+async fn a_member_that_is_down_during_the_upgrade_fails_a_backup() {
+    let mut cluster = Cluster::start(Setup::default());
+    done(&cluster, &cluster, "txn deposit 3/alice 100");
+    sleep(Duration::from_secs(10)).await;
+    (1..=3).for_each(|id| cluster.kill(id));
+    // Release 0.9 has no such files.
+    for (id, peer) in [(1, 2), (1, 3), (2, 1), (2, 3)] {
+        std::fs::remove_file(cluster.data(id).join(format!("keys-at-{peer}"))).unwrap();
+    }
+    restart_with_defaults(&mut cluster, &[1, 2]).await;
+    assert_backup_lacks_keys(&cluster);
+}
+
+#[simulated]
+async fn an_outdated_report_does_not_hide_the_keys_of_an_absent_member() {
+    let mut cluster = Cluster::create(Setup::default());
+    restart_with_defaults(&mut cluster, &[1, 2, 3]).await;
+    // Member 2 misses the time in which the others accept keys.
+    (1..=3).for_each(|id| cluster.kill(id));
+    for id in [1, 3] {
+        cluster.write_config(id, |config| config);
+        cluster.start_member(id);
+    }
+    sleep(Duration::from_secs(5)).await;
+    done(&cluster, &cluster, "txn deposit 3/alice 100");
+    cluster.kill(3);
+    restart_with_defaults(&mut cluster, &[1, 2]).await;
+    assert_backup_lacks_keys(&cluster);
 }
 
 #[simulated]

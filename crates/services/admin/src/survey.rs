@@ -209,6 +209,12 @@ impl Survey {
         self.statuses().any(|status| status.id == id)
     }
 
+    /// The members that do not answer.
+    pub(crate) fn absent(&self) -> impl Iterator<Item = u32> {
+        let members = self.latest().into_iter().flat_map(|status| &status.members);
+        members.map(|it| it.id).filter(|id| !self.answers(*id))
+    }
+
     /// The address of member `id` for clients.
     pub(crate) fn address(&self, id: u32) -> Option<String> {
         let own = self.members.iter().find(|seen| seen.id == Some(id));

@@ -1,12 +1,11 @@
 //! Which other members have keys in their stores, so that a backup can tell whether it lacks those of an absent member.
 //!
 //! A transaction at one member leaves no trace at the others. So each member reports to its peers whether it may have keys, and
-//! a peer keeps that as an empty file. A peer that accepts keys itself needs no files, because a backup then suspects every
-//! absent member.
+//! a peer keeps that in a file. Without a file nothing is known, as of a member that has been down since it ran release 0.9.
 
 use crate::Store;
 use bytes::Bytes;
-use quorate::protocol::transport::{Inbound, Transport};
+use quorate::protocol::transport::{Inbound, MembershipStatus, Stage, Transport};
 use quorate::{GroupId, Malformed, Node, NodeId, task};
 use quorate_process::disk;
 use std::collections::BTreeMap;
@@ -25,16 +24,33 @@ const CHECKS_PER_READ: u64 = 20;
 /// The interval at which a failed change of a file is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The latest report of each peer.
-struct Reports(watch::Sender<BTreeMap<NodeId, bool>>);
+/// A founder that is connected and has sent no report after this time runs release 0.9, which accepts keys.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The contents of the file of a peer without keys.
+const NO_KEYS: &[u8] = b"none\n";
+
+/// The state of a peer's store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    /// The cluster has just been founded, and the peer has yet to report.
+    NoneAtFounding,
+    None,
+    Possible,
+}
+
+/// The latest state of each peer.
+struct Reports(watch::Sender<BTreeMap<NodeId, Keys>>);
 
 impl Inbound for Reports {
     fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
-        let [may_have_keys @ (0 | 1)] = payload[..] else {
-            return Err(Malformed::new("a report on stored keys is not 0 or 1"));
+        let keys = match payload[..] {
+            [0] => Keys::None,
+            [1] => Keys::Possible,
+            _ => return Err(Malformed::new("a report on stored keys is not 0 or 1")),
         };
         self.0.send_modify(|reports| {
-            reports.insert(from, may_have_keys == 1);
+            reports.insert(from, keys);
         });
         Ok(())
     }
@@ -44,26 +60,60 @@ fn file(data: &Path, NodeId(member): NodeId) -> PathBuf {
     data.join(format!("keys-at-{member}"))
 }
 
-/// Whether another member has last reported that it may have keys.
-pub(crate) fn exist(node: &Node) -> bool {
-    let mut members = node.members().into_keys();
-    members.any(|member| file(&node.options().data, member).exists())
+/// Whether the peer with this file may have keys; `None` if that is unknown.
+fn read(path: &Path) -> Option<bool> {
+    std::fs::read(path).ok().map(|contents| contents != NO_KEYS)
+}
+
+/// Whether each peer may have keys, for those of which that is known.
+pub(crate) fn known(node: &Node) -> impl Iterator<Item = (u32, bool)> {
+    let members = node.members().into_keys();
+    members.filter_map(|member| Some((member.0, read(&file(&node.options().data, member))?)))
+}
+
+/// Exchanges the reports on stored keys as `group`. `store` is `None` if the member has lost it. Call this after
+/// [`Store::refuse_writes`], and before [`Node::connect`].
+#[doc(hidden)]
+pub fn report_keys(node: &Node, group: GroupId, store: Option<Store>) {
+    let (reports, received) = watch::channel(BTreeMap::new());
+    let (reports, transport) = (Arc::new(Reports(reports)), node.transport());
+    transport.register(group, reports.clone());
+    let is_new_founder = transport.identity().stage == Stage::Fresh && !node.has_joined();
+    // If this member accepts keys, so may the others, even before their first reports.
+    if is_new_founder && store.as_ref().is_some_and(|it| it.refusal().is_some()) {
+        let noted = note_founding(transport.clone(), node.founders(), reports);
+        node.tasks().spawn("keys at the founding", noted);
+    }
+    let sent = send_reports(store, transport.clone(), group);
+    node.tasks().spawn("reports on keys", sent);
+    let kept = keep_reports(node.options().data.clone(), received);
+    node.tasks().spawn("key holders", kept);
+}
+
+/// Notes that the stores of a new cluster are empty. A founder may stop before its first report, or never start.
+async fn note_founding(transport: Transport, founders: Vec<NodeId>, reports: Arc<Reports>) {
+    let mut status = transport.membership_status();
+    let founded = status.wait_for(|it| *it == MembershipStatus::Founded);
+    if founded.await.is_err() {
+        return;
+    }
+    reports.0.send_modify(|reports| {
+        for peer in founders.into_iter().filter(|it| *it != transport.me()) {
+            reports.entry(peer).or_insert(Keys::NoneAtFounding);
+        }
+    });
+    sleep(REPORT_TIMEOUT).await;
+    let links = transport.stats();
+    reports.0.send_modify(|reports| {
+        for (peer, keys) in reports {
+            if *keys == Keys::NoneAtFounding && links.get(peer).is_some_and(|it| it.connected) {
+                *keys = Keys::Possible;
+            }
+        }
+    });
 }
 
 impl Store {
-    /// Exchanges the reports on stored keys as `group`. Call it after [`Store::refuse_writes`], and before [`Node::connect`].
-    #[doc(hidden)]
-    pub fn report_keys(&self, node: &Node, group: GroupId) {
-        let (reports, received) = watch::channel(BTreeMap::new());
-        node.transport().register(group, Arc::new(Reports(reports)));
-        let sent = send_reports(self.clone(), node.transport().clone(), group);
-        node.tasks().spawn("reports on keys", sent);
-        if self.refusal().is_some() {
-            let kept = keep_reports(node.options().data.clone(), received);
-            node.tasks().spawn("key holders", kept);
-        }
-    }
-
     fn may_have_keys(&self) -> bool {
         let all = Bytes::new();
         // The keys of a committed transaction are in doubt until the decision arrives, so that check comes first.
@@ -74,11 +124,14 @@ impl Store {
 }
 
 /// Sends a report when it changes or may have been lost. It is not periodic, because release 0.9 logs a warning for each one.
-async fn send_reports(store: Store, transport: Transport, group: GroupId) {
-    let (mut may_have_keys, mut sent) = (true, BTreeMap::new());
+async fn send_reports(store: Option<Store>, transport: Transport, group: GroupId) {
+    let (mut may_have_keys, mut sent) = (store.is_some(), BTreeMap::new());
     for check in 0_u64.. {
         // A store that refuses writes stays empty.
-        if may_have_keys && check.is_multiple_of(CHECKS_PER_READ) {
+        if let Some(store) = &store
+            && may_have_keys
+            && check.is_multiple_of(CHECKS_PER_READ)
+        {
             let store = store.clone();
             let read = task::spawn_blocking(move || store.may_have_keys());
             may_have_keys = read.await.unwrap_or(true);
@@ -96,14 +149,14 @@ async fn send_reports(store: Store, transport: Transport, group: GroupId) {
     }
 }
 
-async fn keep_reports(data: PathBuf, mut received: watch::Receiver<BTreeMap<NodeId, bool>>) {
+async fn keep_reports(data: PathBuf, mut received: watch::Receiver<BTreeMap<NodeId, Keys>>) {
     while received.changed().await.is_ok() {
         let reports = received.borrow_and_update().clone();
-        for (peer, may_have_keys) in reports {
-            let path = file(&data, peer);
-            let kept = task::spawn_blocking(move || match (may_have_keys, path.exists()) {
-                (true, false) => disk::replace(&path, &[]),
-                (false, true) => disk::remove(&path),
+        for (peer, keys) in reports {
+            let (path, may_have_keys) = (file(&data, peer), keys == Keys::Possible);
+            let kept = task::spawn_blocking(move || match (may_have_keys, read(&path)) {
+                (true, None | Some(false)) => disk::replace(&path, &[]),
+                (false, None | Some(true)) => disk::replace(&path, NO_KEYS),
                 _ => Ok(()),
             });
             if let Ok(Err(error)) = kept.await {

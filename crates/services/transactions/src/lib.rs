@@ -98,6 +98,8 @@ pub use client::{Client, ClientError, ClientOptions, Credentials, ErrorKind, Key
 pub use contradictions::ContradictionsService;
 pub use findings::ResolveError;
 pub use id::{InvalidId, TransactionId};
+#[doc(hidden)]
+pub use key_holders::report_keys;
 pub use options::Options;
 pub use outputs::VOTES_TIMED_OUT;
 pub use participant::{Done, Machine, Member, Participant, ParticipantError, Voter};

@@ -369,8 +369,7 @@ impl Rpc for TransactionsService {
             in_doubt_total: total as u64,
             syncs: node.log().rounds(),
             messages_sent: running.map_or(0, Transactions::messages_sent),
-            refuses_keys: self.store.refusal().is_some(),
-            peer_may_have_keys: crate::key_holders::exist(node),
+            peers_may_have_keys: crate::key_holders::known(node).collect(),
         }))
     }
 }

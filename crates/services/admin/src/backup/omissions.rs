@@ -1,6 +1,6 @@
 //! Finds the acknowledged data that a backup lacks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
@@ -121,33 +121,47 @@ pub(super) async fn of_services(
     let answering = survey.members.iter().filter(|seen| seen.answer.is_ok());
     let answering = answering.filter(|seen| seen.id.is_some_and(|id| survey.counts(id)));
     let deadline = Instant::now() + timeout / 2;
-    let probe =
-        |seen: &MemberStatus| may_have_keys(seen.address.clone(), cluster, absent > 0, deadline);
+    let probe = |seen: &MemberStatus| ask_for_keys(seen.address.clone(), cluster, deadline);
     let stores = join_all(answering.map(probe)).await;
-    let stores: Vec<bool> = stores.into_iter().collect::<Result<_, _>>()?;
-    found.extend(stores.contains(&true).then(transactions));
+    let stores: Vec<StoredKeys> = stores.into_iter().collect::<Result<_, _>>()?;
+    // If the reports differ, some member has missed the latest one, which may be either.
+    let is_without_keys = |id: &u32| {
+        let reports = stores.iter().filter_map(|store| store.at_peers.get(id));
+        reports.max() == Some(&false)
+    };
+    let cleared = survey.absent().filter(is_without_keys).count() as u64;
+    let lacks_keys = cleared < absent || stores.iter().any(|store| store.here);
+    found.extend(lacks_keys.then(transactions));
     Ok(found)
 }
 
-/// Whether the store for transactions at `address` may have keys. With `or_peers`, that includes the stores of its peers, which
-/// are suspected if they have reported keys, or if this one accepts keys.
-async fn may_have_keys(
+/// Whether the stores for transactions may have keys, as far as one member knows.
+struct StoredKeys {
+    here: bool,
+    at_peers: BTreeMap<u32, bool>,
+}
+
+async fn ask_for_keys(
     address: String,
     cluster: &Cluster,
-    or_peers: bool,
     deadline: Instant,
-) -> Result<bool, ClientError> {
+) -> Result<StoredKeys, ClientError> {
     let store =
         Members::with_credentials([address], cluster.credentials(), TransactionsClient::new)?;
     let timeout = deadline.saturating_duration_since(Instant::now());
     // The keys of a committed transaction are in doubt until the decision arrives, so the status comes first.
     let status =
         |mut stub: TransactionsClient<_>| async move { stub.status(StatusRequest {}).await };
-    if let Ok(status) = store.call(deadline, timeout, status).await
-        && (status.in_doubt_total > 0
-            || (or_peers && (!status.refuses_keys || status.peer_may_have_keys)))
-    {
-        return Ok(true);
+    let status = store
+        .call(deadline, timeout, status)
+        .await
+        .unwrap_or_default();
+    let at_peers = status.peers_may_have_keys;
+    if status.in_doubt_total > 0 {
+        return Ok(StoredKeys {
+            here: true,
+            at_peers,
+        });
     }
     let first = |mut stub: TransactionsClient<_>| async move {
         let request = ListRequest {
@@ -156,13 +170,14 @@ async fn may_have_keys(
         };
         stub.list(request).await
     };
-    Ok(match store.call(deadline, timeout, first).await {
+    let here = match store.call(deadline, timeout, first).await {
         Ok(page) => !page.items.is_empty(),
         // The member does not run the service, or has lost its store.
         Err(Failed { code, .. }) => {
             !matches!(code, Some(Code::Unimplemented | Code::FailedPrecondition))
         }
-    })
+    };
+    Ok(StoredKeys { here, at_peers })
 }
 
 /// The data in the directory `data` of a `stopped` member that is outside the `saved` groups.
