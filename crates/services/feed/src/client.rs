@@ -186,7 +186,8 @@ impl Client {
                 }
             }
             // An attempt that the deadline cuts off would turn a known refusal into an unknown outcome.
-            let is_late = deadline.saturating_duration_since(Instant::now()) < 3 * PAUSE;
+            let margin = (3 * PAUSE).min(self.0.options.timeout / 4);
+            let is_late = deadline.saturating_duration_since(Instant::now()) < margin;
             let deadline = Deadline::from(deadline);
             if strangers >= homes.len()
                 || is_late

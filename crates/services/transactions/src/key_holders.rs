@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate::protocol::transport::{Inbound, MembershipStatus, Stage, Transport};
 use quorate::{GroupId, Malformed, Node, NodeId, task};
 use quorate_process::disk;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +18,12 @@ use tokio::time::sleep;
 /// The interval at which a member checks its connections.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The store is read at every so many checks, because that copies its recent changes under its lock.
+/// The store is read at every so many checks, because that copies its recent changes under its lock. A peer has as long for
+/// its first report.
 const CHECKS_PER_READ: u64 = 20;
 
 /// The interval at which a failed change of a file is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-
-/// A founder that is connected and has sent no report after this time runs release 0.9, which accepts keys.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The contents of the file of a peer without keys.
 const NO_KEYS: &[u8] = b"none\n";
@@ -41,6 +39,21 @@ enum Keys {
 
 /// The latest state of each peer.
 struct Reports(watch::Sender<BTreeMap<NodeId, Keys>>);
+
+impl Reports {
+    /// Suspects those of `peers` that have sent no report. They run release 0.9, which accepts keys.
+    fn suspect_silent(&self, peers: impl Iterator<Item = NodeId>) {
+        for peer in peers {
+            self.0.send_if_modified(|reports| {
+                let is_silent = matches!(reports.get(&peer), None | Some(Keys::NoneAtFounding));
+                if is_silent {
+                    reports.insert(peer, Keys::Possible);
+                }
+                is_silent
+            });
+        }
+    }
+}
 
 impl Inbound for Reports {
     fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
@@ -81,10 +94,10 @@ pub fn report_keys(node: &Node, group: GroupId, store: Option<Store>) {
     let is_new_founder = transport.identity().stage == Stage::Fresh && !node.has_joined();
     // If this member accepts keys, so may the others, even before their first reports.
     if is_new_founder && store.as_ref().is_some_and(|it| it.refusal().is_some()) {
-        let noted = note_founding(transport.clone(), node.founders(), reports);
+        let noted = note_founding(transport.clone(), node.founders(), reports.clone());
         node.tasks().spawn("keys at the founding", noted);
     }
-    let sent = send_reports(store, transport.clone(), group);
+    let sent = send_reports(store, transport.clone(), group, reports);
     node.tasks().spawn("reports on keys", sent);
     let kept = keep_reports(node.options().data.clone(), received);
     node.tasks().spawn("key holders", kept);
@@ -102,15 +115,6 @@ async fn note_founding(transport: Transport, founders: Vec<NodeId>, reports: Arc
             reports.entry(peer).or_insert(Keys::NoneAtFounding);
         }
     });
-    sleep(REPORT_TIMEOUT).await;
-    let links = transport.stats();
-    reports.0.send_modify(|reports| {
-        for (peer, keys) in reports {
-            if *keys == Keys::NoneAtFounding && links.get(peer).is_some_and(|it| it.connected) {
-                *keys = Keys::Possible;
-            }
-        }
-    });
 }
 
 impl Store {
@@ -124,8 +128,14 @@ impl Store {
 }
 
 /// Sends a report when it changes or may have been lost. It is not periodic, because release 0.9 logs a warning for each one.
-async fn send_reports(store: Option<Store>, transport: Transport, group: GroupId) {
+async fn send_reports(
+    store: Option<Store>,
+    transport: Transport,
+    group: GroupId,
+    reports: Arc<Reports>,
+) {
     let (mut may_have_keys, mut sent) = (store.is_some(), BTreeMap::new());
+    let mut were_connected = BTreeSet::new();
     for check in 0_u64.. {
         // A store that refuses writes stays empty.
         if let Some(store) = &store
@@ -145,25 +155,49 @@ async fn send_reports(store: Option<Store>, transport: Transport, group: GroupId
             }
             sent.insert(peer, state);
         }
+        were_connected.retain(|peer| sent.contains_key(peer));
+        if check.is_multiple_of(CHECKS_PER_READ) {
+            reports.suspect_silent(were_connected.into_iter());
+            were_connected = sent.keys().copied().collect();
+        }
         sleep(CHECK_INTERVAL).await;
     }
 }
 
 async fn keep_reports(data: PathBuf, mut received: watch::Receiver<BTreeMap<NodeId, Keys>>) {
     while received.changed().await.is_ok() {
-        let reports = received.borrow_and_update().clone();
+        let (reports, mut has_failed) = (received.borrow_and_update().clone(), false);
         for (peer, keys) in reports {
             let (path, may_have_keys) = (file(&data, peer), keys == Keys::Possible);
             let kept = task::spawn_blocking(move || match (may_have_keys, read(&path)) {
-                (true, None | Some(false)) => disk::replace(&path, &[]),
+                // A missing file says as little, and a removal needs no space.
+                (true, Some(false)) => disk::replace(&path, &[]).or_else(|_| disk::remove(&path)),
+                (true, None) => disk::replace(&path, &[]),
                 (false, None | Some(true)) => disk::replace(&path, NO_KEYS),
                 _ => Ok(()),
             });
             if let Ok(Err(error)) = kept.await {
                 tracing::warn!(%peer, %error, "cannot record whether a peer has keys of transactions");
-                sleep(RETRY_INTERVAL).await;
-                received.mark_changed();
+                has_failed = true;
             }
         }
+        if has_failed {
+            sleep(RETRY_INTERVAL).await;
+            received.mark_changed();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_peers_without_a_report_are_suspected() {
+        let known = [(NodeId(1), Keys::None), (NodeId(2), Keys::NoneAtFounding)];
+        let reports = Reports(watch::Sender::new(known.into()));
+        reports.suspect_silent([1, 2, 3].map(NodeId).into_iter());
+        let expected = [Keys::None, Keys::Possible, Keys::Possible];
+        assert!(reports.0.borrow().values().eq(&expected));
     }
 }

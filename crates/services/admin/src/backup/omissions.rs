@@ -130,8 +130,12 @@ pub(super) async fn of_services(
         reports.max() == Some(&false)
     };
     let cleared = survey.absent().filter(is_without_keys).count() as u64;
-    let lacks_keys = cleared < absent || stores.iter().any(|store| store.here);
-    found.extend(lacks_keys.then(transactions));
+    if stores.iter().any(|store| store.here) {
+        found.push(transactions());
+    } else if cleared < absent {
+        let what = "any keys of quorate txn at members that were not reached, and are not known to have none";
+        found.push(omission(TRANSACTIONS, what));
+    }
     Ok(found)
 }
 
