@@ -1,7 +1,7 @@
 //! The lasting tasks of members and collectors. `quorate-etcd` has the same test in its own package.
 
 use quorate_certificates::{Authority, Issued};
-use quorate_tests::cluster::{Cluster, Setup, UNREPLICATED_TRANSACTIONS};
+use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
 use quorate_tests::collector_cluster::CollectorCluster;
 use quorate_tests::{binary, programs, simulated, tasks};
@@ -22,7 +22,7 @@ const SOURCES: [&str; 7] = [
 const ARCHIVE_SOURCES: &str = "crates/traces/export/src/archive.rs";
 
 /// The tasks that a start of these servers does not reach.
-const NOT_STARTED: [&str; 15] = [
+const NOT_STARTED: [&str; 16] = [
     // The test of `quorate-etcd` has these.
     "observer",
     "observer images",
@@ -36,6 +36,7 @@ const NOT_STARTED: [&str; 15] = [
     "timers",
     "version negotiation",
     // These follow an event.
+    "keys at the founding",
     "late group",
     "notice of removal",
     "requests to join",
@@ -48,10 +49,7 @@ async fn tasks_of_a_member() -> BTreeSet<String> {
     let [[metrics, _]] = cluster.more_addresses();
     let keys = format!("metrics = '{metrics}'\nsagas.participants = ['http://127.0.0.1:9']\n");
     // The middle member both dials and accepts.
-    // Only a member that refuses the keys of transactions records who has some.
-    cluster.write_config(2, |config| {
-        keys + &config.replace(UNREPLICATED_TRANSACTIONS, "")
-    });
+    cluster.write_config(2, |config| keys + &config);
     for id in cluster.ids() {
         cluster.start_member(id);
     }
