@@ -51,6 +51,10 @@ pub(crate) struct CollectorArgs {
     #[arg(long, value_name = "FILE")]
     access_rules: Option<PathBuf>,
 
+    /// Let the query port and the peer port serve other hosts without authentication; sets `plain_text`.
+    #[arg(long)]
+    plain_text: bool,
+
     /// Run as a node of a cluster, which the other nodes reach at this address; overrides `cluster.peer`.
     #[arg(long, value_name = "HOST:PORT", help_heading = "Cluster")]
     peer: Option<String>,
@@ -160,8 +164,8 @@ Examples:
   quorate collector config print > collector.toml
   quorate collector config check collector.toml
   quorate collector --config collector.toml
-  quorate collector --data d1 --peer 10.0.0.1:7401 --copies 2
-  quorate collector --data d2 --peer 10.0.0.2:7401 --join 10.0.0.1:7401
+  quorate collector --data d1 --peer 10.0.0.1:7401 --copies 2 --plain-text
+  quorate collector --data d2 --peer 10.0.0.2:7401 --join 10.0.0.1:7401 --plain-text
   quorate collector status
   quorate collector --region eu --region-peer us=http://10.1.0.1:16686
   quorate collector regions";
@@ -203,6 +207,7 @@ impl CollectorArgs {
         };
         let access = self.access_rules.map(|rules| AccessSettings { rules });
         settings.access = access.or(settings.access);
+        settings.plain_text |= self.plain_text;
         let cluster = &mut settings.cluster;
         cluster.peer = self.peer.or(cluster.peer.take());
         cluster.listen = self.peer_listen.or(cluster.listen);

@@ -26,6 +26,8 @@ pub const DOCUMENTED: &str = include_str!("collector.toml");
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct Settings {
+    /// Declares the network trusted: the query port and the peer port may serve other hosts without authentication.
+    pub plain_text: bool,
     /// The data directory and its reserve of free space.
     pub data: Data,
     /// Listen addresses.
