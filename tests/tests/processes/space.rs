@@ -141,6 +141,23 @@ async fn one_member_that_is_short_or_full_or_down_stops_no_write() {
 }
 
 #[simulated]
+async fn a_short_peer_stops_writes_without_a_majority_only_when_its_disk_is_exhausted() {
+    let [ap_put, proposal, post] = LEADERLESS_WRITES;
+    let mut cluster = with_ap_space().await;
+    set_short(&cluster, 3, true);
+    cluster.kill(2);
+    sleep(NOTICE_TIME).await;
+    assert_succeeds(&cluster, 1, ap_put);
+    assert_succeeds(&cluster, 1, post);
+    assert_refused(&cluster, 1, proposal);
+
+    cluster.host(3).limit_disk(Some(8 << 20));
+    sleep(NOTICE_TIME).await;
+    assert_refused(&cluster, 1, ap_put);
+    assert_succeeds(&cluster, 1, "kv delete a");
+}
+
+#[simulated]
 async fn a_short_leader_does_not_wait_for_probations() {
     let cluster = led_by(1).await;
     // Members 1 and 2 resign twice each, which begins probations of 40 seconds.

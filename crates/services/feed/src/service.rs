@@ -91,7 +91,7 @@ impl Service for FeedService {
         if let Some(stall) = self.feed.node().disk_stall() {
             return Err(elsewhere(stall.message, ""));
         }
-        let room = self.feed.node().check_leaderless_room();
+        let room = self.feed.node().check_minority_room();
         room.map_err(|full| NO_ROOM.status(Code::ResourceExhausted, full))?;
         let published = self.feed.publish_once(request, &author, &bodies).await;
         let published = published.map_err(refusal)?;

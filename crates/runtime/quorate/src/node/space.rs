@@ -59,6 +59,10 @@ impl DiskFull {
     pub fn is_directory_lost(&self) -> bool {
         *self == Self::lost_directory(self.member)
     }
+
+    fn is_exhausted(&self) -> bool {
+        self.free_bytes <= EXHAUSTED_BYTES.min(self.needed_bytes / 4)
+    }
 }
 
 impl fmt::Display for DiskFull {
@@ -182,11 +186,29 @@ impl Node {
     #[doc(hidden)]
     pub fn check_leaderless_room(&self) -> Result<(), NoRoom> {
         match self.check_space() {
-            Err(full) if full.free_bytes <= EXHAUSTED_BYTES.min(full.needed_bytes / 4) => {
-                Err(full.into())
-            }
+            Err(full) if full.is_exhausted() => Err(full.into()),
             _ => self.check_majority_room(),
         }
+    }
+
+    /// The rule for a write that needs no majority. Members that are down or behind do not stop it while a minority is short of
+    /// disk space. That ends when such a disk is exhausted, so that it can still take the deletions that need it.
+    #[doc(hidden)]
+    pub fn check_minority_room(&self) -> Result<(), NoRoom> {
+        self.check_leaderless_room().or_else(|refusal| {
+            let voters = self.cluster_voters();
+            let shortages =
+                Vec::from_iter(voters.iter().filter_map(|&voter| match voter == self.id() {
+                    true => self.check_room().err(),
+                    false => self.peer_room(voter).1,
+                }));
+            let is_mild = |it: &NoRoom| it.of_disk().is_some_and(|full| !full.is_exhausted());
+            let is_minority = voters.len() - shortages.len() >= majority(voters.len());
+            match is_minority && is_mild(&refusal) && shortages.iter().all(is_mild) {
+                true => Ok(()),
+                false => Err(refusal),
+            }
+        })
     }
 
     /// Whether [`Node::check_leaderless_room`] fails because a data directory is gone.
@@ -212,11 +234,15 @@ impl Node {
         if !self.is_any_member_short() {
             return Ok(());
         }
+        self.check_voters(None, &self.cluster_voters(), Some)
+    }
+
+    fn cluster_voters(&self) -> Vec<NodeId> {
         let mut voters = Vec::from_iter(self.members().into_keys());
         for replica in self.replica_states() {
             voters.retain(|id| !replica.members.learners().any(|learner| learner == *id));
         }
-        self.check_voters(None, &voters, Some)
+        voters
     }
 
     /// While this is false, every write passes without a look at the members.

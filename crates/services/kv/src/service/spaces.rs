@@ -74,7 +74,7 @@ impl LevelsService {
             Ok(()) => NO_ROOM.attach(quorate_client::elsewhere(format!("{NO_ROOM}{full}"), "")),
             Err(_) => NO_ROOM.status(Code::FailedPrecondition, full),
         };
-        node.check_leaderless_room().map_err(refusal)
+        node.check_minority_room().map_err(refusal)
     }
 
     /// The catalog with all changes that were completed before this call.
