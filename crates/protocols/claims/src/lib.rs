@@ -57,9 +57,9 @@ pub const LEASES_MAX: usize = 1 << 20;
 pub const CLAIMS_MAX: usize = 1 << 10;
 
 /// A lease, by the index of the entry that opened it.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+// The tracker's tests count comparisons.
+#[cfg_attr(not(test), derive(PartialOrd, Ord))]
 pub struct LeaseId(pub u64);
 
 /// A claim, by its lease and a number that the client gives to each of its claims, from 1 on. A repeated request is the

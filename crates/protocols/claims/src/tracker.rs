@@ -15,10 +15,15 @@
 //!
 //! An expiry names the leader epoch in which it was decided. One from an earlier epoch is ignored, because the new leader
 //! may have renewed the lease. For the same reason, a leader confirms no keep-alive until its epoch is in the log.
+//!
+//! Only the first [`LeaseTracker::follow`] of an epoch visits all leases. Lease ids increase, so a later one finds the new
+//! leases at the end of the map, however many entries have passed. An idle tracker does constant work.
 
+use crate::lease::Lease;
 use crate::{Claims, Extension, LeaseId};
-use std::collections::btree_map::Entry;
+use rpds::RedBlackTreeMapSync as Map;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
 /// The shortest time between two checkpoints, and the age at which a lease's deadline is recorded.
 const CHECKPOINT_MIN_MS: u64 = 500;
@@ -26,13 +31,24 @@ const CHECKPOINT_MIN_MS: u64 = 500;
 const CHECKPOINT_MAX_MS: u64 = 60_000;
 /// The deadlines in one checkpoint. Further ones wait for the next.
 const DEADLINES_MAX: usize = 16 << 10;
+/// The entries that the sweep visits for each lease that has ended. About one entry in so many is left over.
+const SWEPT_PER_END: usize = 4;
 
 /// The lease deadlines that a leader tracks, in milliseconds on any monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LeaseTracker {
+    /// The leases at the last `follow`. The map shares its nodes with the replicated state.
+    followed: Map<LeaseId, Lease>,
+    /// This map and the three sets also have ended leases, until the sweep reaches them.
     leases: BTreeMap<LeaseId, Kept>,
     /// The leases that are not ending yet, by the time at which they will.
     due: BTreeSet<(u64, LeaseId)>,
+    /// The leases without a renewal in this epoch whose deadline has not been seen in the log.
+    unlogged: BTreeSet<LeaseId>,
+    /// The other leases without a renewal in this epoch.
+    logged: BTreeSet<LeaseId>,
+    /// The last entry of `leases` that the sweep has visited.
+    swept: LeaseId,
     epoch: u64,
     /// The first time at which leases were followed, on the leader's clock and on the log's.
     origin_ms: Option<(u64, u64)>,
@@ -46,8 +62,6 @@ pub struct LeaseTracker {
 struct Kept {
     ttl_ms: u64,
     until_ms: u64,
-    /// Whether the lease was renewed in this epoch.
-    renewed: bool,
     /// Whether the log has a deadline for the lease, or may get one from a checkpoint in flight.
     recorded: bool,
     /// Whether the lease's end is being written to the log. A renewal is too late now: the entry may yet be committed.
@@ -64,36 +78,48 @@ impl LeaseTracker {
     }
 
     /// Updates the tracked leases from `claims`. New ones keep their recorded deadline, or else get their full time to
-    /// live from now on.
+    /// live from now on. `claims` must not be older than in the previous call.
     pub fn follow(&mut self, now_ms: u64, claims: &Claims) {
         if self.origin_ms.is_none() {
             self.origin_ms = Some((now_ms, claims.clock_ms));
             (self.checkpoint_ms, self.recorded_ms) = (now_ms, now_ms);
         }
-        let gone: Vec<LeaseId> = self
-            .leases
-            .keys()
-            .copied()
-            .filter(|id| !claims.has(*id))
-            .collect();
-        for id in gone {
-            if let Some(kept) = self.leases.remove(&id) {
-                self.due.remove(&(kept.until_ms, id));
-            }
-        }
         let clock_ms = self.on_log_clock(now_ms);
-        for (&id, lease) in &claims.leases {
+        let newest = (self.followed.last()).map_or(Unbounded, |(id, _)| Excluded(*id));
+        let mut count = self.followed.size();
+        for (&id, lease) in claims.leases.range((newest, Unbounded)) {
             let left_ms = lease.deadline_ms.map(|at| at.saturating_sub(clock_ms));
             let until_ms = now_ms.saturating_add(left_ms.unwrap_or(lease.ttl_ms));
-            if let Entry::Vacant(new) = self.leases.entry(id) {
-                new.insert(Kept {
-                    ttl_ms: lease.ttl_ms,
-                    renewed: false,
-                    recorded: left_ms.is_some(),
-                    until_ms,
-                    ending: false,
-                });
-                self.due.insert((until_ms, id));
+            let kept = Kept {
+                ttl_ms: lease.ttl_ms,
+                recorded: left_ms.is_some(),
+                until_ms,
+                ending: false,
+            };
+            match kept.recorded {
+                true => self.logged.insert(id),
+                false => self.unlogged.insert(id),
+            };
+            self.leases.insert(id, kept);
+            self.due.insert((until_ms, id));
+            count += 1;
+        }
+        self.followed = claims.leases.clone();
+        let ended = count.saturating_sub(self.followed.size());
+        self.sweep(ended * SWEPT_PER_END);
+    }
+
+    /// Removes the ended leases among the next `count` entries. The sweep wraps around.
+    fn sweep(&mut self, count: usize) {
+        let later = self.leases.range((Excluded(self.swept), Unbounded));
+        let entries = later.chain(self.leases.range(..=self.swept)).take(count);
+        for (id, until_ms) in Vec::from_iter(entries.map(|(id, kept)| (*id, kept.until_ms))) {
+            self.swept = id;
+            if !self.followed.contains_key(&id) {
+                self.leases.remove(&id);
+                self.due.remove(&(until_ms, id));
+                self.unlogged.remove(&id);
+                self.logged.remove(&id);
             }
         }
     }
@@ -110,25 +136,14 @@ impl LeaseTracker {
         if self.origin_ms.is_none() || waited_ms < CHECKPOINT_MIN_MS {
             return None;
         }
-        let mut any_recorded = false;
-        let mut deadlines = Vec::new();
-        for (id, kept) in &mut self.leases {
-            let Some(lease) = claims.leases.get(id).filter(|_| !kept.renewed) else {
-                continue;
-            };
-            let followed_ms = kept.until_ms.saturating_sub(kept.ttl_ms);
-            let age_ms = now_ms.saturating_sub(followed_ms);
-            if lease.deadline_ms.is_some() {
-                any_recorded = true;
-            } else if age_ms >= CHECKPOINT_MIN_MS && deadlines.len() < DEADLINES_MAX {
-                kept.recorded = true;
-                deadlines.push((*id, kept.until_ms));
-            }
+        let mut deadlines = self.deadlines_to_record(now_ms, claims);
+        while self.logged.first().is_some_and(|id| !claims.has(*id)) {
+            self.logged.pop_first();
         }
         let pause_ms = self.checkpoint_ms.saturating_sub(self.recorded_ms) / 2;
         if !deadlines.is_empty() {
             self.recorded_ms = now_ms;
-        } else if !any_recorded || waited_ms < pause_ms.min(CHECKPOINT_MAX_MS) {
+        } else if self.logged.is_empty() || waited_ms < pause_ms.min(CHECKPOINT_MAX_MS) {
             return None;
         }
         self.checkpoint_ms = now_ms;
@@ -140,6 +155,34 @@ impl LeaseTracker {
             clock_ms: self.on_log_clock(now_ms),
             deadlines,
         })
+    }
+
+    /// The deadlines that the log lacks, on the leader's clock. Those of a lost checkpoint are returned again.
+    fn deadlines_to_record(&mut self, now_ms: u64, claims: &Claims) -> Vec<(LeaseId, u64)> {
+        let (mut deadlines, mut settled) = (Vec::new(), Vec::new());
+        for id in &self.unlogged {
+            let (Some(lease), Some(kept)) = (claims.leases.get(id), self.leases.get_mut(id)) else {
+                settled.push(*id);
+                continue;
+            };
+            if lease.deadline_ms.is_some() {
+                self.logged.insert(*id);
+                settled.push(*id);
+                continue;
+            }
+            let followed_ms = kept.until_ms.saturating_sub(kept.ttl_ms);
+            // Leases are followed in the order of their ids, so the remaining ones are no older.
+            let is_young = now_ms.saturating_sub(followed_ms) < CHECKPOINT_MIN_MS;
+            if is_young || deadlines.len() == DEADLINES_MAX {
+                break;
+            }
+            kept.recorded = true;
+            deadlines.push((*id, kept.until_ms));
+        }
+        for id in settled {
+            self.unlogged.remove(&id);
+        }
+        deadlines
     }
 
     /// The command that must take effect before a [renewal](LeaseTracker::renew) of this lease is confirmed, if any.
@@ -156,11 +199,12 @@ impl LeaseTracker {
         let Some(kept) = self.leases.get_mut(&id) else {
             return false;
         };
-        if kept.ending {
+        if kept.ending || !self.followed.contains_key(&id) {
             return false;
         }
         self.due.remove(&(kept.until_ms, id));
-        kept.renewed = true;
+        self.unlogged.remove(&id);
+        self.logged.remove(&id);
         kept.until_ms = now_ms.saturating_add(kept.ttl_ms);
         self.due.insert((kept.until_ms, id));
         true
@@ -168,12 +212,16 @@ impl LeaseTracker {
 
     /// Takes the leases that have expired, each once. The caller must append their expiry to the log.
     pub fn take_due(&mut self, now_ms: u64) -> Vec<LeaseId> {
-        let later = self.due.split_off(&(now_ms.saturating_add(1), LeaseId(0)));
-        let due = std::mem::replace(&mut self.due, later);
-        let due = due.into_iter().map(|(_, id)| id).collect();
-        for id in &due {
-            if let Some(kept) = self.leases.get_mut(id) {
+        let mut due = Vec::new();
+        while let Some(&(until_ms, id)) = self.due.first()
+            && until_ms <= now_ms
+        {
+            self.due.pop_first();
+            if let Some(kept) = self.leases.get_mut(&id)
+                && self.followed.contains_key(&id)
+            {
                 kept.ending = true;
+                due.push(id);
             }
         }
         due
@@ -188,39 +236,4 @@ impl LeaseTracker {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Command;
-
-    /// The time at which a lease of 6 s that nobody renews is due, and the checkpoints until then.
-    fn expiry_with_terms_of(term_ms: u64) -> (u64, usize) {
-        let mut claims = Claims::default();
-        claims.apply(1, &Command::Open { ttl_ms: 6000 });
-        let (mut tracker, mut checkpoints) = (LeaseTracker::default(), 0);
-        for now_ms in (0..60_000).step_by(100) {
-            let index = now_ms + 2;
-            if now_ms % term_ms == 0 {
-                claims.apply(index, &Command::Reign);
-                tracker = LeaseTracker::of_epoch(index);
-            }
-            tracker.follow(now_ms, &claims);
-            if !tracker.take_due(now_ms).is_empty() {
-                return (now_ms, checkpoints);
-            }
-            if let Some(checkpoint) = tracker.checkpoint(now_ms, &claims) {
-                claims.apply_extension(index + 1, &checkpoint);
-                checkpoints += 1;
-            }
-        }
-        panic!("the lease does not expire");
-    }
-
-    #[test]
-    fn a_lease_expires_neither_early_nor_much_later_when_leaders_change() {
-        for term_ms in [700, 1000, 2000, 4000, 5900, 60_000] {
-            let (due_ms, checkpoints) = expiry_with_terms_of(term_ms);
-            assert!((6000..=12_000).contains(&due_ms), "{term_ms}: {due_ms}");
-            assert!(checkpoints <= 12, "{term_ms}: {checkpoints}");
-        }
-    }
-}
+mod tests;
