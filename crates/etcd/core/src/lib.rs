@@ -23,8 +23,8 @@
 //! - The *history* maps a position, which is a revision and a step within it, to the key and value that were put or
 //!   deleted there.
 //! - Each key points to its latest change. Counting, comparing and listing keys therefore read no values.
-//! - Each change points to the one that it has replaced. A read in the past takes one more lookup for each key that has
-//!   changed since.
+//! - Each change points to the one that it has replaced. A read in the past takes one more lookup for each returned key
+//!   that has changed since, and for each counted key that was deleted or created since.
 //!
 //! A range counts all its keys, as etcd's API requires. Listing a range in pages therefore takes quadratic time;
 //! `RangeStream` does not.

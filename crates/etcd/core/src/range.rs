@@ -75,10 +75,14 @@ impl View<'_> {
         };
         let (mut found, mut count) = (Vec::new(), 0);
         let range = KeyRange::new(&request.key, &request.range_end);
-        self.each(&range, position, |key, version| {
-            count += 1;
-            if found.len() < candidates && passes_filters(request, version) {
-                found.push((version, Bytes::copy_from_slice(key)));
+        self.each_latest(&range, position, |key, latest| {
+            if found.len() == candidates {
+                count += i64::from(self.existed(key, latest, position)?);
+            } else if let Some(version) = self.rewind(key, latest, position)? {
+                count += 1;
+                if passes_filters(request, version) {
+                    found.push((version, Bytes::copy_from_slice(key)));
+                }
             }
             Ok(true)
         })?;
@@ -195,14 +199,18 @@ impl Listing {
         };
         let (mut kvs, mut bytes, mut beyond_limit, mut next) = (Vec::new(), 0, 0, None);
         let range = KeyRange::new(&request.key, &request.range_end);
-        view.each(&range, Position::after(request.revision), |key, version| {
+        let position = Position::after(request.revision);
+        view.each_latest(&range, position, |key, latest| {
             if kvs.len() == wanted {
-                beyond_limit += 1;
-            } else if bytes >= bytes_max {
-                next = Some(Bytes::copy_from_slice(key));
-            } else {
-                bytes += version.size_bytes as usize;
-                kvs.push(view.item(request, version, Bytes::copy_from_slice(key))?);
+                beyond_limit += i64::from(view.existed(key, latest, position)?);
+            } else if let Some(version) = view.rewind(key, latest, position)? {
+                let key = Bytes::copy_from_slice(key);
+                if bytes >= bytes_max {
+                    next = Some(key);
+                } else {
+                    bytes += version.size_bytes as usize;
+                    kvs.push(view.item(request, version, key)?);
+                }
             }
             Ok(next.is_none())
         })?;

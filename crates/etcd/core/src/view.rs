@@ -104,13 +104,22 @@ impl<'a> View<'a> {
         position: Position,
         mut visit: impl FnMut(&[u8], Version) -> Result<bool>,
     ) -> Result<()> {
+        self.each_latest(range, position, |key, latest| {
+            let version = self.rewind(key, latest, position)?;
+            version.map_or(Ok(true), |version| visit(key, version))
+        })
+    }
+
+    /// Like [`View::each`], but passes each key's latest version, and may include keys that did not exist at `position`.
+    pub(crate) fn each_latest(
+        &self,
+        range: &KeyRange,
+        position: Position,
+        mut visit: impl FnMut(&[u8], Version) -> Result<bool>,
+    ) -> Result<()> {
         if position < Position::after(self.summary.swept) {
             return Err(Refusal::Compacted.into());
         }
-        let mut visit = |key: &[u8], latest| match self.rewind(key, latest, position)? {
-            Some(version) => visit(key, version),
-            None => Ok(true),
-        };
         let (first, end) = match range {
             _ if range.is_empty() => return Ok(()),
             KeyRange::One(key) => {
@@ -170,8 +179,19 @@ impl<'a> View<'a> {
         Ok(first)
     }
 
+    /// Whether `key` existed just before `position`. This reads the history only if it was deleted or created since.
+    pub(crate) fn existed(&self, key: &[u8], latest: Version, position: Position) -> Result<bool> {
+        let has_lasted = latest.is_live() && latest.created < position.revision;
+        Ok(has_lasted || self.rewind(key, latest, position)?.is_some())
+    }
+
     /// The version of `key` just before `position`, which is the one that the next change has replaced.
-    fn rewind(&self, key: &[u8], latest: Version, position: Position) -> Result<Option<Version>> {
+    pub(crate) fn rewind(
+        &self,
+        key: &[u8],
+        latest: Version,
+        position: Position,
+    ) -> Result<Option<Version>> {
         let mut version = latest;
         if latest.position >= position {
             let first = layout::replaced(key, position);

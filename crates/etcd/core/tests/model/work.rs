@@ -1,16 +1,16 @@
-//! The history that watchers read when they resume, counted in entries.
+//! The history that watchers and pages read, counted in entries.
 
 use bytes::Bytes;
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Accounts, Caller};
 use quorate_etcd_core::watch::{Outbox, StreamId, Watches};
-use quorate_etcd_core::{MemoryTable, Result, Slice, Table, View, Visitor, Writer, pb};
+use quorate_etcd_core::{Listing, MemoryTable, Result, Slice, Table, View, Visitor, Writer, pb};
 use std::cell::Cell;
 
 const REVISIONS: i64 = 4000;
 
-/// Counts the values that scans read.
-struct Counting(MemoryTable, Cell<i64>);
+/// Counts the entries that scans read, of those whose key begins with this byte.
+struct Counting(MemoryTable, Cell<i64>, u8);
 
 impl Table for Counting {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
@@ -19,7 +19,7 @@ impl Table for Counting {
 
     fn scan(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
         self.0.scan(first, end, &mut |key, value| {
-            self.1.set(self.1.get() + i64::from(key[0] == b'c'));
+            self.1.set(self.1.get() + i64::from(key[0] == self.2));
             visit(key, value)
         })
     }
@@ -60,7 +60,7 @@ fn resume(key: &'static str) -> Result<(i64, i64)> {
     }
     writer.finish();
     let (table, accounts, caller) = (
-        Counting(table, Cell::new(0)),
+        Counting(table, Cell::new(0), b'c'),
         Accounts::default(),
         Caller::default(),
     );
@@ -96,5 +96,83 @@ fn watchers_that_resume_share_their_reads_and_skip_other_keys() -> Result<()> {
         (0..100).map(|it| REVISIONS - 2 - 40 * it).sum::<i64>()
     );
     assert!(values < 3 * REVISIONS, "{values}");
+    Ok(())
+}
+
+/// Changes `keys` in one revision. They get `value`, or are deleted.
+fn change(table: &mut MemoryTable, keys: &[u32], value: Option<&'static str>) -> Result<()> {
+    use pb::request_op::Request;
+    let operation = |key: &u32| {
+        let key = Bytes::from(format!("{key:04}"));
+        let request = Some(match value {
+            Some(value) => Request::Put(pb::PutRequest {
+                key,
+                value: value.into(),
+                ..Default::default()
+            }),
+            None => Request::Delete(pb::DeleteRangeRequest {
+                key,
+                ..Default::default()
+            }),
+        });
+        pb::RequestOp { request }
+    };
+    let mut writer = Writer::open(table)?;
+    writer.apply(&Kind::Txn(pb::TxnRequest {
+        success: keys.iter().map(operation).collect(),
+        ..Default::default()
+    }))?;
+    writer.finish();
+    Ok(())
+}
+
+/// The first keys at `revision`. `Range` and `RangeStream` must agree on them.
+fn page(table: &dyn Table, revision: i64, limit: i64) -> Result<pb::RangeResponse> {
+    let request = pb::RangeRequest {
+        key: "0".into(),
+        range_end: "a".into(),
+        revision,
+        limit,
+        ..Default::default()
+    };
+    let view = View::open(table)?;
+    let page = view.range(&request)?;
+    let chunk = Listing::new(&view, request)?.next_chunk(&view, usize::MAX)?;
+    assert_eq!(page, chunk);
+    Ok(page)
+}
+
+#[test]
+fn a_page_in_the_past_reads_only_the_history_of_its_own_keys() -> Result<()> {
+    let (mut table, keys) = (MemoryTable::default(), Vec::from_iter(0..1000));
+    change(&mut table, &keys, Some("old"))?;
+    change(&mut table, &keys, Some("new"))?;
+    let table = Counting(table, Cell::new(0), b'u');
+    let page = page(&table, 2, 10)?;
+    assert_eq!((page.count, page.kvs.len(), page.more), (1000, 10, true));
+    assert!(page.kvs.iter().all(|kv| kv.value == "old"));
+    // Each of the two calls may look one key ahead.
+    assert!(table.1.get() <= 2 * 11, "{}", table.1.get());
+    Ok(())
+}
+
+#[test]
+fn a_page_in_the_past_counts_keys_that_were_deleted_and_created_again() -> Result<()> {
+    // In each round, one bit of a key's number says whether it is put or deleted. So every such sequence occurs.
+    let (mut table, mut then) = (MemoryTable::default(), Vec::new());
+    for round in 0..5 {
+        let (put, deleted): (Vec<u32>, _) = (0..32).partition(|key| (key >> round) & 1 == 1);
+        for (keys, value) in [(put, Some("value")), (deleted, None)] {
+            change(&mut table, &keys, value)?;
+            then.push((View::open(&table)?.summary.revision, page(&table, 0, 0)?));
+        }
+    }
+    for (revision, all) in then {
+        for limit in [1, 5] {
+            let page = page(&table, revision, limit)?;
+            assert_eq!(page.count, all.count, "at {revision}");
+            assert_eq!(page.kvs, all.kvs[..limit as usize], "at {revision}");
+        }
+    }
     Ok(())
 }
