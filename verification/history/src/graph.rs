@@ -1,6 +1,7 @@
 //! The graph of which transaction must precede which, and the proof of a violation that a cycle in it gives.
 
 mod closure;
+mod latest;
 mod sources;
 mod suspects;
 mod visibility;

@@ -5,15 +5,18 @@
 //!
 //! The transactions are divided into chains, such as sessions, and only the nearest `v` of each chain is considered.
 //! That takes O(n·k) time for k chains (Møldrup and Pavlogiannis, "AWDIT", PLDI 2025). Handling one chain at a time
-//! keeps the memory linear.
+//! keeps the memory linear. With many chains, [`latest`] usually decides causal consistency with less work.
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::{Anomaly, Graph, Reason, Sources};
+use super::{Anomaly, Graph, Reason, Sources, Successors, latest};
 use crate::Level;
 use crate::budget::{Budget, Exhausted};
 use crate::encoded::Key;
 use crate::transaction::{Transaction, sessions};
+
+/// Up to this number of chains, [`latest`] is not tried.
+const FEW_CHAINS: usize = 32;
 
 /// Adds one round of edges. Returns a cycle instead if the graph already has one.
 pub(super) fn add_edges(
@@ -28,6 +31,29 @@ pub(super) fn add_edges(
         Ok(order) => order,
         Err(cycle) => return Ok(Some(cycle)),
     };
+    let chains = chains(transactions, sources, level);
+    if level == Level::Causal && chains.len() > FEW_CHAINS {
+        // An attempt that fails costs a fraction of the passes that follow it.
+        let work_max = chains.len() * (graph.nodes + graph.edges.len()) / 4;
+        if latest::add_edges(graph, &successors, transactions, sources, work_max, budget)? {
+            return Ok(None);
+        }
+    }
+    let sorted = (&successors, &order[..]);
+    add_by_chains(graph, sorted, chains, transactions, sources, level, budget)?;
+    Ok(None)
+}
+
+/// Passes over the whole graph for each chain. `order` is topological.
+pub(super) fn add_by_chains(
+    graph: &mut Graph,
+    (successors, order): (&Successors, &[usize]),
+    chains: Vec<Vec<usize>>,
+    transactions: &[Transaction],
+    sources: &Sources,
+    level: Level,
+    budget: &mut Budget,
+) -> Result<(), Exhausted> {
     let mut reads: HashMap<Key, Vec<(usize, usize)>> = HashMap::new();
     for (reader, sources) in sources.reads.iter().enumerate() {
         for source in sources {
@@ -38,7 +64,7 @@ pub(super) fn add_edges(
         }
     }
     let work = graph.nodes + graph.edges.len();
-    for chain in chains(transactions, sources, level) {
+    for chain in chains {
         graph.charge(work, budget)?;
         let mut writers: BTreeMap<Key, Vec<usize>> = BTreeMap::new();
         let mut positions = vec![None; graph.nodes];
@@ -50,7 +76,7 @@ pub(super) fn add_edges(
         }
         // `chain[..past[n]]` has paths to node `n`, and `n` has paths to `chain[future[n]..]`.
         let (mut past, mut future) = (vec![0; graph.nodes], vec![chain.len(); graph.nodes]);
-        for &node in &order {
+        for &node in order {
             let reach = positions[node].map_or(past[node], |position| position + 1);
             for edge in successors.of(node) {
                 past[edge.to] = past[edge.to].max(reach);
@@ -81,11 +107,15 @@ pub(super) fn add_edges(
             }
         }
     }
-    Ok(None)
+    Ok(())
 }
 
 /// Divides the writers that took effect into sequences in which each has a path to the next.
-fn chains(transactions: &[Transaction], sources: &Sources, level: Level) -> Vec<Vec<usize>> {
+pub(super) fn chains(
+    transactions: &[Transaction],
+    sources: &Sources,
+    level: Level,
+) -> Vec<Vec<usize>> {
     let is_writer =
         |index: &usize| sources.took_effect[*index] && !transactions[*index].effects.is_empty();
     let groups = match level {
