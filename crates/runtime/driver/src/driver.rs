@@ -1,24 +1,22 @@
 //! The task that drives one machine.
 
+use crate::collected::Collected;
 use crate::compaction::{Compaction, FIRST_BYTES_MAX, PART_BYTES, Progress};
+use crate::condition::{Condition, PanicGuard};
 use crate::edge::{DrivenMachine, Filter, Inbox, Log, Network, StepObserver, Waiter, Waiting};
 use crate::event_log::Recorder;
 use crate::handle::DriverConfig;
-use crate::long_records::encode_or_split;
 use crate::rest::Resting;
-use crate::slow_links::Armings;
+use crate::slow_links::Arming;
 use crate::stalls::Stalls;
 use crate::suspension::Suspension;
 use crate::workers::Workers;
 use bytes::{Bytes, BytesMut};
 use quorate_handoff::{Signals, Syncs};
 use quorate_machine::{
-    Allowance, Checkpoint, Delays, Effects, Environment, Event, Host, NodeId, Outline,
-    Retransmissions, Ticks, Timers, Turn, Work,
+    Allowance, Delays, Effects, Event, Host, NodeId, Outline, Retransmissions, Turn, Work,
 };
 use quorate_transport::Wire;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,9 +45,6 @@ pub(crate) const LONG_TURN: Duration = Duration::from_millis(10);
 /// A turn that takes so many ticks does not count for the timers that wait for peers: the node was not listening.
 const STALL_TICKS: u32 = 25;
 
-/// Approximate memory of a record besides its bytes.
-const RECORD_OVERHEAD_BYTES: u64 = 64;
-
 /// A driver's statistics.
 #[derive(Default)]
 pub(crate) struct Counters {
@@ -57,10 +52,13 @@ pub(crate) struct Counters {
     pub(crate) steps: AtomicU64,
     pub(crate) dropped_full: AtomicU64,
     pub(crate) sent: AtomicU64,
+    pub(crate) condition: Arc<Condition>,
 }
 
 /// A machine and everything around it.
 pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
+    /// Dropped first, so that a panic is recorded before callers notice the end.
+    condition: PanicGuard,
     config: DriverConfig,
     machine_config: M::Config,
     host: Host<M>,
@@ -100,115 +98,6 @@ pub(crate) struct Driver<M: DrivenMachine, L, N, O> {
     turn: Collected<M>,
 }
 
-/// The effects collected in a turn, which leave the node at its end, and the timers, which fire in later turns.
-struct Collected<M: DrivenMachine> {
-    /// The time of the current turn.
-    now: Instant,
-    tick: Duration,
-    random: StdRng,
-    timers: Timers<M::Timer, Instant>,
-    armings: Armings<M::Timer>,
-    recorder: Option<Recorder>,
-    /// The bytes of the peer's message that is being stepped, from which its records may copy.
-    received: Bytes,
-    records: Vec<Bytes>,
-    record_bytes: u64,
-    /// Where in `records` the step begins that begins a checkpoint, and whether one is completed before and after it.
-    begins: Option<usize>,
-    completes: [bool; 2],
-    /// Each message with its receiver, and its key if copies of it are limited.
-    messages: Vec<(NodeId, Bytes, Option<u64>)>,
-    /// The last of them before it was encoded.
-    last_message: Option<M::Message>,
-    message_bytes_max: usize,
-    told: Vec<M::Output>,
-    block: BytesMut,
-}
-
-impl<M: DrivenMachine> Environment<M> for Collected<M> {
-    fn prepare(&mut self, record: &M::Record) -> Option<[M::Record; 2]> {
-        let encoded = encode_or_split::<M>(record, &self.received, &mut self.block).map(|bytes| {
-            self.record_bytes += bytes.len() as u64 + RECORD_OVERHEAD_BYTES;
-            self.records.push(bytes);
-        });
-        encoded.err()
-    }
-
-    fn effects(&mut self, effects: &Effects<M>) {
-        if let Some(recorder) = &mut self.recorder {
-            recorder.effects(effects);
-        }
-    }
-
-    fn arm(&mut self, timer: M::Timer, ticks: Ticks) {
-        // A leader arms the same timer of zero ticks for each command.
-        if *ticks.end() == 0 && *ticks.start() == 0 && self.timers.is_zero(timer) {
-            return;
-        }
-        let drawn = draw(&mut self.random, &ticks);
-        let due = (drawn > 0).then(|| self.now + self.tick * drawn);
-        self.timers.arm(timer, due);
-        self.armings.arm(timer, self.now, self.tick * drawn);
-    }
-
-    fn disarm(&mut self, timer: M::Timer) {
-        self.timers.disarm(timer);
-    }
-
-    /// The log writes all records of a turn together.
-    fn separates_writes(&self) -> bool {
-        false
-    }
-
-    fn write(&mut self, records: impl ExactSizeIterator<Item = M::Record>) {
-        // `prepare` has already added their bytes.
-        let first = self.records.len() - records.len();
-        let was_completed = self.completes[0];
-        for record in records {
-            match M::checkpoint(&record) {
-                // A completion that will share its batch with this beginning belongs to an earlier checkpoint, and
-                // releases nothing.
-                Some(Checkpoint::Begins) => {
-                    (self.begins, self.completes) = (Some(first), [was_completed, false]);
-                }
-                Some(Checkpoint::Completes) => {
-                    self.completes[usize::from(self.begins.is_some())] = true;
-                }
-                None => {}
-            }
-        }
-    }
-
-    fn send(&mut self, to: NodeId, message: M::Message) {
-        if self
-            .last_message
-            .as_ref()
-            .is_some_and(|last| message.repeats(last))
-            && let Some((_, payload, key)) = self.messages.last()
-        {
-            return self.messages.push((to, payload.clone(), *key));
-        }
-        match self.records.last() {
-            Some(record) => message.encode_from(record, &mut self.block),
-            None => message.encode(&mut self.block),
-        }
-        if self.block.len() > self.message_bytes_max
-            && let Some(parts) = M::split(&message)
-        {
-            self.block.clear();
-            return parts.into_iter().for_each(|part| self.send(to, part));
-        }
-        let key = Retransmissions::key::<M>(&message, self.block.len());
-        self.messages.push((to, self.block.split().freeze(), key));
-        self.last_message = Some(message);
-    }
-
-    #[inline]
-    fn output(&mut self, output: M::Output) {
-        self.told.push(output);
-    }
-}
-
 impl<M, L, N, O> Driver<M, L, N, O>
 where
     M: DrivenMachine,
@@ -230,27 +119,7 @@ where
         counters: Arc<Counters>,
         recorder: Option<Recorder>,
     ) -> Self {
-        let random = config
-            .seed
-            .map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64);
-        let mut turn = Collected {
-            now: Instant::now(),
-            tick: config.tick,
-            random,
-            timers: Timers::default(),
-            armings: Armings::new(),
-            recorder,
-            received: Bytes::new(),
-            records: Vec::new(),
-            record_bytes: 0,
-            begins: None,
-            completes: [false; 2],
-            messages: Vec::new(),
-            last_message: None,
-            message_bytes_max: network.message_bytes_max(),
-            told: Vec::new(),
-            block: BytesMut::new(),
-        };
+        let mut turn = Collected::new(&config, recorder, network.message_bytes_max());
         let host = Host::<M>::start(network.me(), &machine_config, durable, &mut turn);
         // The records of a repair, a restore or an earlier release have no outline yet.
         if let Some(outline) = host.machine.outline().filter(|_| turn.records.is_empty()) {
@@ -261,10 +130,11 @@ where
         turn.timers.shift(|due| due + taken);
         let compaction = Compaction::new(turn.now, log.room(config.group));
         Driver {
+            condition: PanicGuard(counters.condition.clone()),
             host,
             machine_config,
             log,
-            stalls: Stalls::watch(network.clone(), config.group),
+            stalls: Stalls::watch(network.clone(), config.group, counters.condition.clone()),
             network,
             outputs,
             inbox,
@@ -322,6 +192,12 @@ where
             }
             self.append();
             self.wait(&workers, sleep.as_mut()).await;
+            if let Some(request) = self.condition.0.requested_pause() {
+                let paused = self.condition.0.pause(request, &self.signals).await;
+                if paused >= self.config.tick * STALL_TICKS {
+                    self.discount_stall();
+                }
+            }
         }
         self.network.unregister(self.config.group);
         self.inbox.close();
@@ -332,6 +208,11 @@ where
         }
         self.leave();
         self.append();
+        if self.signals.has_failed() {
+            self.condition
+                .0
+                .fail("the log could not make its records durable");
+        }
         tracing::debug!(group = %self.config.group, "stopped");
     }
 
@@ -352,7 +233,7 @@ where
 
     /// Waits until there is something to do, and collects events.
     async fn wait(&mut self, workers: &Workers, mut sleep: Pin<&mut Sleep>) {
-        if self.host.own().len() > 0 || self.turn.timers.zeros() > 0 {
+        if self.host.own().len() > 0 || self.turn.timers.has_zeros() {
             // The machine still has to do with itself; let others have the thread before.
             return self.yield_now(workers).await;
         }
@@ -407,12 +288,11 @@ where
         }
     }
 
-    /// Postpones the timers that wait for peers by the duration of the last turn.
+    /// Postpones the timers that wait for peers by the time since the last turn began.
     fn discount_stall(&mut self) {
         let all = self.stalls.peers().chain([self.host.id()]).collect();
         let (config, timers) = (&self.machine_config, &mut self.turn.timers);
-        self.delays
-            .begin_turn(Instant::now(), all, 0, &self.host, config, timers);
+        timers.count_delays(&mut self.delays, Instant::now(), all, 0, &self.host, config);
     }
 
     /// Whether the disk keeps up, so that events may be taken.
@@ -434,12 +314,13 @@ where
         let records = self.syncs.collect();
         let delayed = self.network.delayed(self.delays.valid());
         let (config, timers) = (&self.machine_config, &mut self.turn.timers);
-        self.delays
-            .begin_turn(self.turn.now, delayed, records, &self.host, config, timers);
+        let (delays, now) = (&mut self.delays, self.turn.now);
+        timers.count_delays(delays, now, delayed, records, &self.host, config);
         let mut records = self.synced(records);
 
         self.take_events();
-        let mut turn = Turn::new(self.turn.now, &self.turn.timers);
+        let now = self.turn.now;
+        let mut turn = self.turn.timers.turn(now);
         while records > 0 {
             self.step_own(&mut turn);
             records = self.synced(records);
@@ -462,21 +343,19 @@ where
                 Waiting::Look(look) => look(&self.host.machine),
                 Waiting::Until(waiter) => self.waiters.push(waiter),
                 Waiting::Hasten(choose) => {
-                    let timer = choose(&self.host.machine);
-                    if let Some(timer) = timer.filter(|timer| self.turn.timers.is_armed(*timer)) {
-                        self.turn.timers.arm(timer, Some(self.turn.now));
-                        self.turn.armings.forget(timer);
+                    if let Some(timer) = choose(&self.host.machine) {
+                        self.turn.timers.hasten(timer, now);
                     }
                 }
             }
         }
         self.events = events;
 
-        while let Some(event) = turn.next(&mut self.host, &mut self.turn.timers) {
+        while let Some(event) =
+            (self.turn.timers).next(&mut turn, now, &mut self.host, &self.machine_config)
+        {
             match event {
-                Event::Timeout(timer) if let Some(due) = self.restart(timer) => {
-                    self.turn.timers.arm(timer, Some(due));
-                }
+                Event::Timeout(timer) if self.restart(timer) => {}
                 event => self.step_observed(event),
             }
             let is_due = |timer| timer <= self.turn.now;
@@ -518,19 +397,25 @@ where
         }
     }
 
-    /// The new deadline of a timer that is due, if it waits for a slow link or for the founding of the cluster.
-    fn restart(&self, timer: M::Timer) -> Option<Instant> {
-        if self.network.holds_timers() {
-            return Some(self.turn.now + self.config.tick);
-        }
+    /// Removes a timer that is due. Arms it again and returns true if it waits for a slow link or for the founding of the
+    /// cluster.
+    fn restart(&mut self, timer: M::Timer) -> bool {
+        let (now, arming) = (self.turn.now, self.turn.timers.take(timer));
         let slow = || self.network.slow_links(self.config.group);
         let waits_for = |mut delayed: Vec<NodeId>| {
             delayed.extend(self.network.delayed(self.delays.valid()));
             let machine = &self.host.machine;
             machine.waits_for(&self.machine_config, timer, &delayed)
         };
-        let (now, own) = (self.turn.now, self.host.id());
-        self.turn.armings.restart(timer, now, own, slow, waits_for)
+        let due = match self.network.holds_timers() {
+            true => Some(now + self.turn.tick),
+            false => arming.and_then(|it| it.restart(now, self.host.id(), slow, waits_for)),
+        };
+        if let Some(due) = due {
+            let arming = arming.unwrap_or(Arming::without_restart(now));
+            self.turn.timers.arm(timer, now, due, arming);
+        }
+        due.is_some()
     }
 
     /// The oldest `records` in flight have become durable: releases what was waiting for them, up to a message to this node.
@@ -667,7 +552,7 @@ where
         if let Some(recorder) = &mut self.turn.recorder {
             recorder.event(&event);
         }
-        self.turn.armings.sender = match &event {
+        self.turn.sender = match &event {
             Event::Receive { from, .. } => Some(*from),
             Event::Command(_) | Event::Timeout(_) => None,
         };
@@ -764,30 +649,10 @@ where
                 }
             }
             Err(error) => {
-                tracing::error!(%group, "the group stops: cannot append to the record log: {error}")
+                let why = format!("cannot append to the record log: {error}");
+                tracing::error!(%group, "the group stops: {why}");
+                self.condition.0.fail(why);
             }
         }
-    }
-}
-
-/// One of `ticks`. An empty range would be the machine's mistake; its start is as good an answer as any.
-fn draw(random: &mut StdRng, ticks: &Ticks) -> u32 {
-    let (least, most) = (*ticks.start(), *ticks.end());
-    random.random_range(least..=most.max(least))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeSet;
-
-    #[test]
-    #[allow(clippy::reversed_empty_ranges)]
-    fn draws_cover_the_range_and_nothing_else() {
-        let mut random = StdRng::seed_from_u64(1);
-        let mut of =
-            |ticks| -> BTreeSet<u32> { (0..200).map(|_| draw(&mut random, &ticks)).collect() };
-        assert_eq!(of(3..=5), [3, 4, 5].into());
-        assert_eq!(of(4..=2), [4].into());
     }
 }

@@ -1,5 +1,6 @@
 //! Starting a driver, and its handle.
 
+use crate::condition::Condition;
 use crate::driver::{Counters, Driver};
 use crate::edge::{
     AdmitRecord, DrivenMachine, Edge, Filter, Inbox, Log, LogError, Network, Waiting,
@@ -417,6 +418,12 @@ impl<M: Machine> Handle<M> {
     #[doc(hidden)]
     pub fn is_stopped(&self) -> bool {
         self.stopped.has_changed().is_err()
+    }
+
+    /// The driver's condition, through which it can also be paused.
+    #[doc(hidden)]
+    pub fn condition(&self) -> &Arc<Condition> {
+        &self.counters.condition
     }
 
     fn offer(&self, waiting: Waiting<M>) -> Result<(), TrySubmitError> {

@@ -63,7 +63,10 @@
 //! the record through the machine again and reports where, if anywhere, it behaves differently. It needs no clock and
 //! no network: the events are all there is.
 
+mod collected;
 mod compaction;
+mod condition;
+mod deadlines;
 mod driver;
 mod edge;
 mod event_log;
@@ -82,6 +85,7 @@ mod suspension;
 mod tests;
 mod workers;
 
+pub use condition::{Condition, Standstill};
 pub use edge::{AdmitRecord, DrivenMachine, Filter, Log, LogError, Network};
 pub use event_log::{Fingerprint, Recorder, event_log_node, event_log_other_format, event_logs};
 pub use excerpt::{around_difference, shortened};

@@ -3,7 +3,8 @@
 //! Only durations change by this, so whatever a model checker has explored stays true. A machine that relies on a duration,
 //! such as that of a lease, must not rest.
 
-use quorate_machine::{Machine, Timers};
+use crate::deadlines::Deadlines;
+use quorate_machine::Machine;
 use tokio::time::Instant;
 
 /// Decides when a machine rests. A resting driver still takes a turn for each event, and after [`wake`](crate::Handle::wake).
@@ -37,7 +38,7 @@ impl<M: Machine> Resting<M> {
     }
 
     /// Postpones `timers` by the time for which they have stood still.
-    pub(crate) fn begin_turn(&mut self, now: Instant, timers: &mut Timers<M::Timer, Instant>) {
+    pub(crate) fn begin_turn(&mut self, now: Instant, timers: &mut Deadlines<M::Timer>) {
         if let (Some(policy), Some(since)) = (&mut self.policy, &mut self.since)
             && let Some(until) = policy.rested_until(now).filter(|until| until > since)
         {

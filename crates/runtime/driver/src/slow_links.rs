@@ -17,58 +17,35 @@ use tokio::time::Instant;
 /// the peer sends nothing for this one. The longest message, 8 MiB, takes 67 s at 1 Mbit/s.
 const WAIT_MAX: Duration = Duration::from_secs(90);
 
-/// How each of a machine's timers was last armed.
-pub(crate) struct Armings<T> {
-    timers: Vec<(T, Arming)>,
-    /// The sender of the message that is being stepped, if the event is a message.
+/// How a timer was last armed.
+#[derive(Clone, Copy)]
+pub(crate) struct Arming {
+    pub(crate) at: Instant,
+    pub(crate) duration: Duration,
+    /// The peer whose message has armed the timer.
     pub(crate) sender: Option<NodeId>,
 }
 
-#[derive(Clone, Copy)]
-struct Arming {
-    at: Instant,
-    duration: Duration,
-    sender: Option<NodeId>,
-}
-
-impl<T: Copy + Eq> Armings<T> {
-    pub(crate) fn new() -> Self {
-        Armings {
-            timers: Vec::new(),
+impl Arming {
+    /// The arming of a timer that fires when it is due, whatever the links are like.
+    pub(crate) fn without_restart(at: Instant) -> Self {
+        Arming {
+            at,
+            duration: Duration::ZERO,
             sender: None,
         }
     }
 
-    /// Records that the machine has armed `timer`.
-    pub(crate) fn arm(&mut self, timer: T, at: Instant, duration: Duration) {
-        let arming = Arming {
-            at,
-            duration,
-            sender: self.sender,
-        };
-        match self.timers.iter_mut().find(|(armed, _)| *armed == timer) {
-            Some(entry) => entry.1 = arming,
-            None => self.timers.push((timer, arming)),
-        }
-    }
-
-    /// Lets `timer` fire when it is due, whatever the links are like.
-    pub(crate) fn forget(&mut self, timer: T) {
-        self.timers.retain(|(armed, _)| *armed != timer);
-    }
-
-    /// The new deadline of `timer`, which is due at `now`; `None` if it fires. `slow` returns the peers with slow
+    /// The new deadline of the timer, which is due at `now`; `None` if it fires. `slow` returns the peers with slow
     /// links, and `waits_for` whether the timer waits for the given nodes.
     pub(crate) fn restart(
         &self,
-        timer: T,
         now: Instant,
         own: NodeId,
         slow: impl FnOnce() -> Vec<NodeId>,
         waits_for: impl FnOnce(Vec<NodeId>) -> bool,
     ) -> Option<Instant> {
-        let (_, arming) = self.timers.iter().find(|(armed, _)| *armed == timer)?;
-        if arming.duration.is_zero() || now >= arming.at + WAIT_MAX {
+        if self.duration.is_zero() || now >= self.at + WAIT_MAX {
             return None;
         }
         let mut delayed = slow();
@@ -77,13 +54,10 @@ impl<T: Copy + Eq> Armings<T> {
         }
         // A timer that a peer's message has armed, such as a follower's election timer, expects that peer's next
         // message. This node is late in receiving it, so it counts as delayed itself, but for no other peer's sake.
-        if arming
-            .sender
-            .is_some_and(|sender| delayed.contains(&sender))
-        {
+        if self.sender.is_some_and(|sender| delayed.contains(&sender)) {
             delayed.push(own);
         }
-        waits_for(delayed).then(|| now + arming.duration)
+        waits_for(delayed).then(|| now + self.duration)
     }
 }
 
@@ -99,19 +73,21 @@ mod tests {
     #[test]
     fn timer_restarts_for_a_limited_time_and_only_for_the_peer_that_armed_it() {
         let start = Instant::now();
-        let mut armings = Armings::new();
-        armings.sender = Some(LEADER);
-        armings.arm('e', start, SECOND);
-        let restart = |armings: &Armings<char>, after, slow: &[NodeId]| {
+        let arming = Arming {
+            at: start,
+            duration: SECOND,
+            sender: Some(LEADER),
+        };
+        let restart = |arming: Arming, after, slow: &[NodeId]| {
             let follower = |delayed: Vec<NodeId>| delayed.contains(&OWN);
-            armings.restart('e', start + after, OWN, || slow.to_vec(), follower)
+            arming.restart(start + after, OWN, || slow.to_vec(), follower)
         };
         let again = Some(start + 2 * SECOND);
-        assert_eq!(restart(&armings, SECOND, &[LEADER]), again);
-        assert_eq!(restart(&armings, SECOND, &[OTHER]), None);
-        assert_eq!(restart(&armings, SECOND, &[]), None);
-        assert_eq!(restart(&armings, WAIT_MAX, &[LEADER]), None);
-        armings.forget('e');
-        assert_eq!(restart(&armings, SECOND, &[LEADER]), None);
+        assert_eq!(restart(arming, SECOND, &[LEADER]), again);
+        assert_eq!(restart(arming, SECOND, &[OTHER]), None);
+        assert_eq!(restart(arming, SECOND, &[]), None);
+        assert_eq!(restart(arming, WAIT_MAX, &[LEADER]), None);
+        let arming = Arming::without_restart(start);
+        assert_eq!(restart(arming, SECOND, &[LEADER]), None);
     }
 }

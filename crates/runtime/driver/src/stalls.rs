@@ -10,6 +10,7 @@
 //! A notice counts only for the group of the long turn. The node's replica of another group may have stopped, restarted or
 //! stepped down, and its followers must notice that.
 
+use crate::condition::Condition;
 use crate::edge::Network;
 use quorate_machine::{GroupId, NodeId};
 use std::collections::BTreeSet;
@@ -37,6 +38,7 @@ struct Activity {
     /// Counts the beginnings and ends of turns, so it is odd during one.
     phase: AtomicU64,
     peers: Mutex<Peers>,
+    condition: Arc<Condition>,
 }
 
 struct Peers {
@@ -52,13 +54,14 @@ pub(crate) struct Stalls {
 }
 
 impl Stalls {
-    pub(crate) fn watch(network: impl Network, group: GroupId) -> Self {
+    pub(crate) fn watch(network: impl Network, group: GroupId, condition: Arc<Condition>) -> Self {
         let activity = Arc::new(Activity {
             phase: AtomicU64::new(0),
             peers: Mutex::new(Peers {
                 all: BTreeSet::new(),
                 notify: Box::new(move |peer| network.notify_busy(peer, group)),
             }),
+            condition,
         });
         let mut drivers = lock(&DRIVERS);
         let thread = std::thread::Builder::new().name("quorate-stalls".into());
@@ -93,6 +96,12 @@ impl Stalls {
     }
 }
 
+impl Drop for Activity {
+    fn drop(&mut self) {
+        self.condition.set_long_turn(None);
+    }
+}
+
 fn check_drivers() {
     loop {
         std::thread::sleep(CHECK_EVERY);
@@ -113,8 +122,12 @@ impl Checked {
         let phase = activity.phase.load(Ordering::Relaxed);
         if std::mem::replace(&mut self.phase, phase) != phase {
             self.repeats = 0;
-        } else if phase % 2 == 1 && self.repeats < HUNG_CHECKS {
-            self.repeats += 1;
+        } else if phase % 2 == 1 {
+            self.repeats = self.repeats.saturating_add(1);
+        }
+        let duration = (self.repeats > 0).then(|| CHECK_EVERY * self.repeats);
+        activity.condition.set_long_turn(duration);
+        if (1..=HUNG_CHECKS).contains(&self.repeats) {
             let peers = lock(&activity.peers);
             peers.all.iter().copied().for_each(&peers.notify);
         }

@@ -2,11 +2,13 @@
 
 mod compacting;
 mod formats;
+mod many_timers;
 mod network;
 mod replaying;
 mod resting;
 mod rules;
 mod sending;
+mod standstill;
 mod storing;
 mod toy;
 mod turns;
