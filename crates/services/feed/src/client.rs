@@ -19,7 +19,7 @@ use crate::follow::{From, Message, Missed};
 use crate::proto::feed_client::FeedClient;
 use crate::reread::{Marks, Verdict};
 use crate::wire::{clock_of, proto_of};
-use crate::{MESSAGE_BYTES_MAX, proto};
+use crate::{MESSAGE_BYTES_MAX, post, proto};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::NodeId;
@@ -38,6 +38,11 @@ pub use crate::feed::Published;
 pub use quorate_client::{
     ClientError, ClientOptions, Credentials, ErrorKind, KeyPair, Tls, Token, Tried,
 };
+
+/// Refuses an invalid request before it is sent. One that is too long for gRPC would fail with an unknown outcome.
+fn check(messages: &[post::Authored<'_>]) -> Result<(), ClientError> {
+    post::check(messages).map_err(|why| ClientError::Invalid(why.to_string()))
+}
 
 /// The pause before another member is asked: one that refuses does so at once.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -150,14 +155,46 @@ impl Client {
         author: &str,
         bodies: impl IntoIterator<Item = impl Into<Bytes>>,
     ) -> Result<Published, ClientError> {
+        let bodies: Vec<Bytes> = bodies.into_iter().map(Into::into).collect();
+        check(&post::by_author(author, &bodies))?;
+        let request = proto::PublishRequest {
+            author: author.to_owned(),
+            bodies,
+            ..proto::PublishRequest::default()
+        };
+        self.send(request).await
+    }
+
+    /// Like [`Client::publish`], for pairs of an author and a body.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::publish`]. A member of release 0.9 or earlier answers [`ClientError::Invalid`], and publishes nothing.
+    pub async fn publish_authored(
+        &self,
+        messages: &[(String, Bytes)],
+    ) -> Result<Published, ClientError> {
+        let borrowed = messages
+            .iter()
+            .map(|(author, body)| (author.as_str(), body));
+        check(&Vec::from_iter(borrowed))?;
+        let messages = messages.iter().cloned();
+        let messages = messages.map(|(author, body)| proto::Authored { author, body });
+        let request = proto::PublishRequest {
+            messages: messages.collect(),
+            ..proto::PublishRequest::default()
+        };
+        self.send(request).await
+    }
+
+    /// Publishes the messages of `content`, under a new request number.
+    async fn send(&self, content: proto::PublishRequest) -> Result<Published, ClientError> {
         let deadline = Instant::now() + self.0.options.timeout;
         let mut request = proto::PublishRequest {
             client: self.0.client,
             number: self.0.next.fetch_add(1, Ordering::Relaxed),
-            since: 0,
             after: Some(proto_of(&self.seen())),
-            author: author.to_owned(),
-            bodies: bodies.into_iter().map(Into::into).collect(),
+            ..content
         };
         let mut tried: Vec<Tried> = Vec::new();
         // Addresses in a row at which something else than a member answers.
@@ -270,7 +307,7 @@ impl Client {
         published: &proto::PublishResponse,
     ) -> Result<Published, ClientError> {
         let (member, first) = (NodeId(published.member), published.first);
-        let last = (request.bodies.len() as u64).checked_sub(1);
+        let last = ((request.bodies.len() + request.messages.len()) as u64).checked_sub(1);
         let last = last.and_then(|more| first.checked_add(more));
         // As a clock that came from outside: a count that nobody gets to by counting would stay for ever.
         let own = last.and_then(|last| Clock::from_entries([(member, last)]).ok());

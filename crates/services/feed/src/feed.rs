@@ -7,7 +7,7 @@ use crate::follow::{From, News, Reader, ReaderAhead};
 use crate::kept::Fate;
 use crate::members;
 use crate::outputs::{Ends, Outputs, Shared, Waiting};
-use crate::post::{Invalid, Origin, Post};
+use crate::post::{Authored, Invalid, Origin, Post, by_author};
 use crate::proto::Skipped;
 use crate::reread;
 use bytes::Bytes;
@@ -378,13 +378,23 @@ impl Feed {
         author: &str,
         bodies: &[Bytes],
     ) -> Result<Published, PublishError> {
+        let messages = by_author(author, bodies);
+        self.publish_messages(request, &messages).await
+    }
+
+    /// Like [`Feed::publish_once`], with an author for each message.
+    pub(crate) async fn publish_messages(
+        &self,
+        request: Request,
+        messages: &[Authored<'_>],
+    ) -> Result<Published, PublishError> {
         let span = Fallible::new(child_span!(
             caller(),
             "broadcast",
             quorate.member = i64::from(self.0.node.id().0),
-            quorate.messages = bodies.len() as i64
+            quorate.messages = messages.len() as i64
         ));
-        let published = self.broadcast(request, author, bodies);
+        let published = self.broadcast(request, messages);
         let published = published.instrument(span.clone()).await;
         end_as(span, published, PublishError::error_type)
     }
@@ -392,17 +402,16 @@ impl Feed {
     async fn broadcast(
         &self,
         request: Request,
-        author: &str,
-        bodies: &[Bytes],
+        messages: &[Authored<'_>],
     ) -> Result<Published, PublishError> {
-        let mut posts = Post::of_request(request.origin, author, bodies)?;
+        let mut posts = Post::of_messages(request.origin, messages)?;
         self.check_cluster().await?;
         if self.checksums().is_some_and(Checksums::is_in_minority) || self.0.node.lacks_directory()
         {
             return Err(PublishError::Impaired);
         }
         self.catch_up(&request.after).await?;
-        let bytes = bodies.iter().map(Bytes::len).sum();
+        let bytes = messages.iter().map(|(_, body)| body.len()).sum();
         loop {
             let waiting = match self.ask(&request, posts, bytes)? {
                 Asked::Before(published) => return Ok(published),
@@ -419,7 +428,7 @@ impl Feed {
                     return Ok(Published { member, first });
                 }
                 // The members have changed meanwhile, and the machine has not taken it.
-                None => posts = Post::of_request(request.origin, author, bodies)?,
+                None => posts = Post::of_messages(request.origin, messages)?,
             }
         }
     }

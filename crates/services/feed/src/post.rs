@@ -67,6 +67,14 @@ pub enum Invalid {
     Bytes(usize),
 }
 
+/// The author and the body of a message.
+pub(crate) type Authored<'m> = (&'m str, &'m Bytes);
+
+/// Gives all `bodies` the same author.
+pub(crate) fn by_author<'m>(author: &'m str, bodies: &'m [Bytes]) -> Vec<Authored<'m>> {
+    bodies.iter().map(|body| (author, body)).collect()
+}
+
 /// One message: an author and a body, both slices of the buffer that it arrived in.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Post(Bytes);
@@ -82,11 +90,20 @@ impl Post {
         author: &str,
         bodies: &[Bytes],
     ) -> Result<Vec<Self>, Invalid> {
-        check(author, bodies)?;
-        let bytes: usize = bodies.iter().map(Bytes::len).sum();
-        let heads = bodies.len() * (1 + author.len()) + ORIGIN_BYTES;
-        let mut block = BytesMut::with_capacity(bytes + heads);
-        let posts = bodies.iter().enumerate().map(|(at, body)| {
+        Self::of_messages(origin, &by_author(author, bodies))
+    }
+
+    /// Like [`Post::of_request`], with an author for each message.
+    pub(crate) fn of_messages(
+        origin: Origin,
+        messages: &[Authored<'_>],
+    ) -> Result<Vec<Self>, Invalid> {
+        check(messages)?;
+        let sizes = messages
+            .iter()
+            .map(|(author, body)| 1 + author.len() + body.len());
+        let mut block = BytesMut::with_capacity(sizes.sum::<usize>() + ORIGIN_BYTES);
+        let posts = messages.iter().enumerate().map(|(at, (author, body))| {
             // At most 63, as was checked.
             let length = author.len() as u8;
             if at == 0 {
@@ -143,20 +160,23 @@ impl Post {
     }
 }
 
-fn check(author: &str, bodies: &[Bytes]) -> Result<(), Invalid> {
-    if bodies.is_empty() {
-        return Err(Invalid::Empty);
+/// Checks the limits of a publish request.
+pub(crate) fn check(messages: &[Authored<'_>]) -> Result<(), Invalid> {
+    match messages.len() {
+        0 => return Err(Invalid::Empty),
+        1..=BODIES_MAX => {}
+        count => return Err(Invalid::Bodies(count)),
     }
-    if author.len() > AUTHOR_BYTES_MAX {
-        return Err(Invalid::Author(author.len()));
+    let mut bytes = 0;
+    for (author, body) in messages {
+        if author.len() > AUTHOR_BYTES_MAX {
+            return Err(Invalid::Author(author.len()));
+        }
+        if body.len() > BODY_BYTES_MAX {
+            return Err(Invalid::Body(body.len()));
+        }
+        bytes += body.len();
     }
-    if bodies.len() > BODIES_MAX {
-        return Err(Invalid::Bodies(bodies.len()));
-    }
-    if let Some(body) = bodies.iter().find(|body| body.len() > BODY_BYTES_MAX) {
-        return Err(Invalid::Body(body.len()));
-    }
-    let bytes = bodies.iter().map(Bytes::len).sum();
     match bytes <= REQUEST_BYTES_MAX {
         true => Ok(()),
         false => Err(Invalid::Bytes(bytes)),

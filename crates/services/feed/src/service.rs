@@ -2,7 +2,7 @@
 
 use crate::feed::{Feed, PublishError, Request as Publication};
 use crate::follow::{From, MessageBatch, News};
-use crate::post::Origin;
+use crate::post::{Origin, by_author};
 use crate::proto::feed_server::{Feed as Service, FeedServer};
 use crate::wire::{clock_of, proto_of, said_of};
 use crate::{MESSAGE_BYTES_MAX, proto};
@@ -82,7 +82,16 @@ impl Service for FeedService {
             after,
             author,
             bodies,
+            messages,
         } = request.into_inner();
+        let messages = match (&messages[..], author.is_empty() && bodies.is_empty()) {
+            ([], _) => by_author(&author, &bodies),
+            (all, true) => Vec::from_iter(all.iter().map(|it| (&*it.author, &it.body))),
+            (_, false) => {
+                let why = "`messages` cannot be combined with `author` or `bodies`";
+                return Err(Status::invalid_argument(why));
+            }
+        };
         let request = Publication {
             origin: Origin { client, number },
             since,
@@ -93,7 +102,7 @@ impl Service for FeedService {
         }
         let room = self.feed.node().check_minority_room();
         room.map_err(|full| NO_ROOM.status(Code::ResourceExhausted, full))?;
-        let published = self.feed.publish_once(request, &author, &bodies).await;
+        let published = self.feed.publish_messages(request, &messages).await;
         let published = published.map_err(refusal)?;
         let response = proto::PublishResponse {
             member: published.member.0,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
-use quorate_feed::{BODY_BYTES_MAX, Message, REQUEST_BYTES_MAX};
+use quorate_feed::{ClientError, Message, REQUEST_BYTES_MAX};
 use quorate_register::Held;
 
 use super::file::{self, Entry, unreadable};
@@ -21,6 +21,10 @@ use crate::Cluster;
 
 /// The number of requests that are in flight at the same time; they share syncs.
 pub(super) const REQUESTS_AHEAD: usize = 128;
+
+/// The feed messages in one request, which share a sync. The feed also discards them together, so this is a small part of
+/// what it retains.
+const BATCH_MESSAGES_MAX: usize = 256;
 
 /// A restore of one file.
 pub struct Restore<'r> {
@@ -245,46 +249,38 @@ fn published(saved: &[(String, Bytes)], retained: &[Message]) -> Option<usize> {
 /// One client publishes all messages, so each causally follows the one before it.
 async fn publish(
     client: &quorate_feed::Client,
-    messages: &[(String, Bytes)],
+    mut messages: &[(String, Bytes)],
 ) -> Result<(), BackupError> {
-    let runs = messages.chunk_by(|one, next| one.0 == next.0);
-    for batch in runs.flat_map(|run| run.chunks(REQUEST_BYTES_MAX / BODY_BYTES_MAX)) {
-        let bodies = batch.iter().map(|(_, body)| body.clone());
-        let published = client.publish(&batch[0].0, bodies).await;
-        published.map_err(BackupError::Incomplete)?;
+    while !messages.is_empty() {
+        let batch;
+        (batch, messages) = messages.split_at(batch_length(messages));
+        match client.publish_authored(batch).await {
+            // A member of release 0.9 takes only one author in a request. The refused request had no effect.
+            Err(ClientError::Invalid(_)) => {
+                for run in batch.chunk_by(|one, next| one.0 == next.0) {
+                    let bodies = run.iter().map(|(_, body)| body.clone());
+                    let published = client.publish(&run[0].0, bodies).await;
+                    published.map_err(BackupError::Incomplete)?;
+                }
+            }
+            published => _ = published.map_err(BackupError::Incomplete)?,
+        }
     }
     Ok(())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_restore_of_the_feed_continues_only_after_its_own_messages() {
-        let saved = ["a", "b", "c"].map(|body| (String::new(), Bytes::from(body)));
-        for (first, bodies, expected) in [
-            (1, "", Some(0)),
-            (1, "a b", Some(2)),
-            (2, "b", Some(2)),
-            (1, "a b c d", Some(3)),
-            (70, "a b c", Some(3)),
-            (1, "a x", None),
-            (70, "x", None),
-        ] {
-            // The member was restored, so its positions are far above the numbers of the messages.
-            let sender = quorate::NodeId(1);
-            let message = |(sequence, body): (u64, &'static str)| Message {
-                sender,
-                sequence,
-                position: (1 << 20) + sequence,
-                clock: quorate_feed::Clock::from_entries([(sender, sequence)]).unwrap(),
-                author: String::new(),
-                body: body.into(),
-            };
-            let retained = (first..).zip(bodies.split_whitespace()).map(message);
-            let retained: Vec<_> = retained.collect();
-            assert_eq!(published(&saved, &retained), expected, "{bodies}");
-        }
-    }
+/// The number of the first `messages` that fit into one request; at least one.
+fn batch_length(messages: &[(String, Bytes)]) -> usize {
+    let mut bytes = 0;
+    let fitting = messages
+        .iter()
+        .take(BATCH_MESSAGES_MAX)
+        .take_while(|(_, body)| {
+            bytes += body.len();
+            bytes <= REQUEST_BYTES_MAX
+        });
+    fitting.count().max(1)
 }
+
+#[cfg(test)]
+mod tests;

@@ -365,3 +365,32 @@ async fn a_member_that_is_down_fills_the_window() {
     assert_eq!(refused.code(), Code::ResourceExhausted);
     assert!(refused.message().contains("n2 is behind"), "{refused}");
 }
+
+#[tokio::test]
+async fn one_request_can_have_several_authors() {
+    let group = Group::start(2, Options::default()).await;
+    let client = group.client([0]);
+    let mut messages = [("anna", "who?"), ("", "me"), ("berta", "and me")]
+        .map(|(author, body)| (author.to_owned(), Bytes::from(body)));
+    let published = soon(client.publish_authored(&messages)).await.unwrap();
+    assert_eq!(client.seen().get(published.member), 3);
+    let mut follow = soon(group.client([1]).follow(From::Kept)).await.unwrap();
+    for expected in &messages {
+        let message = next(&mut follow).await;
+        assert_eq!(&(message.author, message.body), expected);
+    }
+
+    messages[2].0 = "b".repeat(64);
+    let refused = soon(client.publish_authored(&messages)).await.unwrap_err();
+    assert!(refused.to_string().contains("64 bytes"), "{refused}");
+    let address = format!("http://{}", group.members[0].address);
+    let mixed = PublishRequest {
+        bodies: vec!["plain".into()],
+        messages: vec![Default::default()],
+        ..PublishRequest::default()
+    };
+    let mut stub = FeedClient::connect(address).await.unwrap();
+    let refused = soon(stub.publish(mixed)).await.unwrap_err();
+    assert_eq!(refused.code(), Code::InvalidArgument);
+    assert_eq!(group.members[0].feed.published(), 3);
+}
