@@ -277,6 +277,9 @@ impl Cluster {
     pub fn start_member_under(&mut self, id: u32, outer: &[&str]) {
         let mut command = programs::command(outer[0]);
         command.args(&outer[1..]).arg(binary::quorate());
+        if let Some(network) = &self.network {
+            command = network.command(id, &command);
+        }
         self.run_member(id, command, &[]);
     }
 

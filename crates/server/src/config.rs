@@ -9,7 +9,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytesize::ByteSize;
-use quorate::node::{Member, Network};
+use quorate::node::{Member, Network, Tls};
+use quorate::protocol::transport::tls::exposure::{self, Callers, Port};
 use quorate::protocol::{raft, views};
 use quorate::replica::{Reads, Unsupported};
 use quorate::{NodeId, NodeOptions, Tuning};
@@ -163,12 +164,34 @@ impl Config {
     ///
     /// # Errors
     ///
-    /// If one of them cannot be read or used.
+    /// If one of them cannot be read or used, or if a port would serve other hosts without authentication.
     pub fn check_files(&self) -> Result<(), Error> {
-        self.security.peers()?;
-        self.security.clients()?;
+        self.check_ports(&self.network()?, self.security.clients()?.as_ref())?;
         self.access()?;
         self.sagas.iter().try_for_each(Sagas::check_files)
+    }
+
+    /// Refuses ports that would serve other hosts without authentication. The port for metrics is exempt, because it shows no data.
+    pub(crate) fn check_ports(
+        &self,
+        network: &Network,
+        clients: Option<&Tls>,
+    ) -> Result<(), Error> {
+        let peers = Port {
+            address: self.listen_peer.as_ref().unwrap_or(&self.peer_address),
+            tls: network.tls.as_ref().map(|peers| &peers.tls),
+            callers: Callers::Members,
+        };
+        let clients = Port {
+            address: self.client_listen_address(),
+            tls: clients,
+            callers: Callers::Clients {
+                section: "clients",
+                has_rules: self.has_access_rules(),
+            },
+        };
+        exposure::check(&[peers, clients], self.security.plain_text)
+            .map_err(|error| Error::Config(error.to_string()))
     }
 
     /// The findings about the certificates that have expired or soon will. A member starts with them.
@@ -247,6 +270,7 @@ impl Config {
         let mut network = Network::new();
         network.listen = self.listen_peer.clone();
         network.tls = self.security.peers()?;
+        network.plain_text = self.security.plain_text;
         Ok(network)
     }
 

@@ -113,10 +113,6 @@ impl Server {
                     });
                 }
             }
-            let clients_at = self.client_port.local_addr().ok();
-            if let Some(warning) = self.config.security.warning(node.listens_on(), clients_at) {
-                tracing::warn!("{warning}");
-            }
             self.connect();
 
             let data = self.data.clone();
@@ -124,17 +120,19 @@ impl Server {
             let monitoring = Arc::new(monitoring);
             // These tasks end when this function returns, so metrics are served during the shutdown too.
             let [ports, workers] = [(); 2].map(|()| node.tasks().sibling());
+            let hosts = quorate::process::Hosts::Local.or_any_if(self.config.security.plain_text);
             if let Some(port) = self.monitoring_port {
                 let routes = exposition::router(monitoring.clone());
-                ports.spawn_endless("monitoring port", http::serve(port, None, routes));
+                ports.spawn_endless("monitoring port", http::serve(port, None, hosts, routes));
             }
             let (stop_clients, clients_stopped) = oneshot::channel::<()>();
+            let client_hosts = hosts.or_any_if(self.access.is_some());
             let serving = serve_clients_with(
                 Routes::from(routes),
                 self.client_port,
                 self.client_tls,
                 has_http_routes,
-                self.accepts_http1,
+                self.accepts_http1.then_some(client_hosts),
                 async { clients_stopped.await.unwrap_or_default() },
             );
             let (clients_served, mut client_port) = oneshot::channel();

@@ -5,7 +5,7 @@ use quorate::protocol::driver::DrivenMachine;
 use quorate::protocol::raft::Raft;
 use quorate::replica::{Consensus, ConsensusError, Unsupported};
 use quorate::{GroupId, Node, Replica, StateMachine, Wire};
-use quorate_access::{Access, warn_if_reachable};
+use quorate_access::Access;
 use quorate_coordination::saga::Worker;
 use quorate_kv::Map;
 use quorate_process::task::Boxed;
@@ -72,7 +72,7 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// If a certificate, a port or the data directory cannot be used.
+    /// If a certificate, a port or the data directory cannot be used, or if a port would serve other hosts without authentication.
     pub async fn open(config: Config) -> Result<Self, Error> {
         Self::open_with(config, Start::Normal).await
     }
@@ -139,15 +139,16 @@ impl Server {
                     .map_err(|error| Error::Config(format!("cannot join a cluster: {error}")))?;
             }
             // Ports and certificates come first, so that a mistake in them is found before anything is written.
+            let mut network = config.network()?;
+            network.joins = start == Start::Join;
+            network.awaits_init = start != Start::Restore;
+            let client_tls = config.security.clients()?;
+            config.check_ports(&network, client_tls.as_ref())?;
             let client_port = listen("clients", config.client_listen_address()).await?;
             let monitoring_port = match &config.metrics {
                 Some(address) => Some(listen("monitoring", address).await?),
                 None => None,
             };
-            let mut network = config.network()?;
-            network.joins = start == Start::Join;
-            network.awaits_init = start != Start::Restore;
-            let client_tls = config.security.clients()?;
             let clients = client_tls.iter().map(|tls| ("clients", tls.clone()));
             let peers = network.tls.iter().map(|peers| ("peers", peers.tls.clone()));
             let certificates = clients.chain(peers).collect();
@@ -176,7 +177,8 @@ impl Server {
             if let Some(rate) = config.scrub_bytes_per_second {
                 node.limit_scrubbing(rate);
             }
-            let repairing = Repairing::report(&node, monitoring_port.as_ref());
+            let hosts = quorate::process::Hosts::Local.or_any_if(config.security.plain_text);
+            let repairing = Repairing::report(&node, monitoring_port.as_ref(), hosts);
             let _repairing = repairing.map_err(Error::io("answering health checks"))?;
             let kv = start_store(&node, &config).map_err(Error::replica(KV_NAME));
             let kv = kv.map_err(Error::or_repair(&node))?;
@@ -187,13 +189,7 @@ impl Server {
             services.push(crate::data::service(data.clone(), &kv));
             services.push(crate::stuck_sagas::service(&kv));
             services.push(crate::founding::service(&node));
-            match &access {
-                Some(access) => services.push(access::upkeep(access.clone())),
-                None => warn_if_reachable(
-                    client_port.local_addr().ok(),
-                    "read and write all data, and remove members",
-                ),
-            }
+            services.extend(access.clone().map(access::upkeep));
             let mut server = Server {
                 config,
                 kv,

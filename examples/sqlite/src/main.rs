@@ -40,7 +40,7 @@ struct Args {
     #[arg(required_unless_present = "config")]
     id: Option<u32>,
     /// A member's configuration, as for `quorate node`: with TLS, access rules and metrics.
-    #[arg(long, conflicts_with_all = ["id", "peers", "http", "data"])]
+    #[arg(long, conflicts_with_all = ["id", "peers", "http", "data", "plain_text"])]
     config: Option<PathBuf>,
     /// The addresses at which members 1, 2, ... reach each other. Each serves its clients 1000 ports higher.
     #[arg(
@@ -53,6 +53,9 @@ struct Args {
     /// Another address at which this member listens for clients.
     #[arg(long, value_parser = parse_address)]
     http: Option<(String, u16)>,
+    /// Serve other hosts without authentication, in a trusted network.
+    #[arg(long)]
+    plain_text: bool,
     /// The directory for the log and the database [default: sqlite-data/ID].
     #[arg(long)]
     data: Option<String>,
@@ -92,6 +95,7 @@ impl Args {
         };
         let data = self.data.clone().unwrap_or(format!("sqlite-data/{id}"));
         let mut text = format!("cluster = 'sqlite'\nid = {id}\ndata = {data:?}\n");
+        text += &format!("plain_text = {}\n", self.plain_text);
         if let Some((host, port)) = &self.http {
             text += &format!("listen_client = '{host}:{port}'\n");
         }

@@ -237,7 +237,7 @@ impl Collectors {
             false => MARKED.to_owned() + sdk::RATE_LIMIT,
         };
         format!(
-            "[data]\ndir = {data:?}\n\
+            "plain_text = true\n[data]\ndir = {data:?}\n\
              [listen]\ngrpc = {grpc:?}\nhttp = {intake:?}\nquery = {query:?}\n\
              [assembly]\nquiet = \"300ms\"\ndeadline = {deadline:?}\n\
              [store]\nmax_size = \"{max_bytes} B\"\n\

@@ -129,7 +129,8 @@ async fn the_unspecified_address_takes_clients_over_ipv4_and_ipv6() {
         return;
     };
     let mut cluster = Cluster::create_in(Setup::default(), network);
-    let listen = "listen_peer = \"0.0.0.0:4001\"\nlisten_client = \"0.0.0.0:4002\"\n";
+    let listen =
+        "listen_peer = \"0.0.0.0:4001\"\nlisten_client = \"0.0.0.0:4002\"\nplain_text = true\n";
     for id in cluster.ids() {
         cluster.write_config(id, |config| format!("{listen}{config}"));
         cluster.start_member(id);

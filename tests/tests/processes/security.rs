@@ -1,6 +1,7 @@
 //! Members and clients that speak TLS, and members that listen elsewhere than where they are reached.
 
 mod access;
+mod exposure;
 
 use quorate_certificates::{Authority, Purpose};
 use quorate_kv::{Client, ClientOptions, KeyPair, Tls};
@@ -371,28 +372,6 @@ async fn members_listen_elsewhere_than_where_they_are_reached() {
     let status = cluster.status(1).await.unwrap();
     let named = status.members.into_iter().map(|member| member.address);
     assert_eq!(named.collect::<Vec<_>>(), cluster.endpoints());
-    cluster.finish().await;
-}
-
-#[simulated]
-async fn plain_text_in_a_network_is_warned_of_unless_it_is_meant() {
-    let addresses = [1, 2, 3].map(|id| [4001, 4002].map(|port| format!("10.0.0.{id}:{port}")));
-    let mut cluster = Cluster::create_at(Setup::default(), addresses);
-    cluster.write_config(2, |config| format!("plain_text = true\n{config}"));
-    for id in cluster.ids() {
-        cluster.start_member(id);
-    }
-    let warning = "set [tls.peers] and [tls.clients] in the configuration to use TLS";
-    for id in cluster.ids() {
-        cluster.says(id, "is ready").await;
-        assert_eq!(cluster.log(id).contains(warning), id != 2, "member {id}");
-        assert!(cluster.log(id).contains("there are no access rules"));
-    }
-    cluster
-        .retrying_client()
-        .put("colour", "blue")
-        .await
-        .unwrap();
     cluster.finish().await;
 }
 

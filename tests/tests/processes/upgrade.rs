@@ -12,6 +12,7 @@ use quorate_tests::cluster::{Cluster, Setup, UNREPLICATED_TRANSACTIONS};
 use quorate_tests::history::Recording;
 use quorate_tests::linearizability::check;
 use quorate_tests::load::{Load, all_there};
+use quorate_tests::namespaces::Namespaces;
 use quorate_tests::released;
 use quorate_tests::wait::until;
 use rustix::process::Signal;
@@ -36,12 +37,39 @@ async fn wait_for_all_members(cluster: &Cluster) {
     .await;
 }
 
-async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
+/// Starts the stopped member `id` of an open cluster without the upgrade step, and then takes the step.
+async fn forget_plain_text_at_first(cluster: &mut Cluster, id: u32, load: &Load) {
+    cluster.start_member(id);
+    assert_eq!(cluster.ended(id).await.code, Some(2));
+    assert!(cluster.log(id).contains("put plain_text = true at the top"));
+    load.more(100).await;
+
+    // The new release has not touched the directory, and the earlier one accepts the key.
+    cluster.write_config(id, |config| {
+        config.replace(UNREPLICATED_TRANSACTIONS, "plain_text = true\n")
+    });
+    cluster.start_member_under(id, &released::instead());
+    wait_for_all_members(cluster).await;
+    cluster.signal(id, Signal::TERM);
+    assert_eq!(cluster.ended(id).await.code, Some(0));
+}
+
+/// In a `network`, the members have addresses beyond loopback, and no TLS.
+async fn upgrade(
+    consensus: Option<&'static str>,
+    is_leader_first: bool,
+    network: Option<Namespaces>,
+) {
     println!("upgrading from version {}", released::version());
-    let mut cluster = Cluster::create(Setup {
+    let setup = Setup {
         consensus,
         ..Setup::default()
-    });
+    };
+    let is_open = network.is_some();
+    let mut cluster = match network {
+        Some(network) => Cluster::create_in(setup, network),
+        None => Cluster::create(setup),
+    };
     for id in cluster.ids() {
         cluster.write_config(id, |config| config.replace(UNREPLICATED_TRANSACTIONS, ""));
         cluster.start_member_under(id, &released::instead());
@@ -58,6 +86,9 @@ async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
         assert!(released::is_run_by(cluster.pid(id).unwrap()));
         cluster.signal(id, Signal::TERM);
         assert_eq!(cluster.ended(id).await.code, Some(0));
+        if is_open {
+            forget_plain_text_at_first(&mut cluster, id, &load).await;
+        }
         // At the second member, these writes need a majority of both releases.
         load.more(100).await;
         cluster.start_member(id);
@@ -84,8 +115,16 @@ async fn upgrade(consensus: Option<&'static str>, is_leader_first: bool) {
 }
 
 async fn upgrade_in_both_orders(consensus: Option<&'static str>) {
-    upgrade(consensus, true).await;
-    upgrade(consensus, false).await;
+    upgrade(consensus, true, None).await;
+    upgrade(consensus, false, None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the program of an earlier release"]
+async fn an_open_cluster_is_upgraded_under_load_and_survives_a_forgotten_step() {
+    if let Some(network) = Namespaces::create("the upgrade of an open cluster") {
+        upgrade(None, true, Some(network)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -248,7 +248,7 @@ impl ConfigAction {
             }
             ConfigAction::Check { file } => {
                 let settings = Settings::read(&file).map_err(usage)?;
-                for warning in settings.certificate_warnings().map_err(usage)? {
+                for warning in settings.check_security().map_err(usage)? {
                     log::line(format_args!("quorate: warning: {warning}"));
                 }
                 log::line(format_args!("quorate: {} is in order", file.display()));

@@ -57,7 +57,7 @@ The member prints one line to standard error when it accepts clients. With an em
 until `quorate cluster init` founds a new cluster, which needs all members. If another member knows that the cluster exists, it
 exits with status 4. Mount its volume, or use `quorate member restore` first.
 
-Connections are not encrypted unless the configuration has [tls.peers] and [tls.clients]. Certificates may be replaced
+Beyond loopback, the member starts only with [tls.peers] and [tls.clients], or with plain_text. Certificates may be replaced
 while the member runs. Behind NAT or in a container, set the listen addresses with listen_peer and listen_client.
 
 SIGTERM or SIGINT stops it gracefully; a second signal stops it at once. SIGHUP reloads its certificates and access

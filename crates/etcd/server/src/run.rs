@@ -228,6 +228,8 @@ async fn open(
     }
 
     let mut network = Network::new();
+    // As for etcd, a peer URL with `http://` is the operator's choice of plain text.
+    network.plain_text = true;
     (network.listen, network.tls, network.joins) = (
         Some(address.clone()),
         config.peer_tls.clone(),

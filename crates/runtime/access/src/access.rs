@@ -202,20 +202,6 @@ fn parse(path: &Path, text: &str) -> Result<Arc<Rules>, RulesError> {
     Rules::parse(text).map(Arc::new).map_err(invalid)
 }
 
-/// For a server without rules: warns if other hosts can reach one of `addresses`, where every client may do `actions`.
-pub fn warn_if_reachable(addresses: impl IntoIterator<Item = SocketAddr>, actions: &str) {
-    let addresses = addresses.into_iter();
-    let reachable = addresses.filter(|address| !address.ip().to_canonical().is_loopback());
-    let reachable: Vec<_> = reachable.map(|address| address.to_string()).collect();
-    if !reachable.is_empty() {
-        tracing::warn!(
-            "there are no access rules, so every client that can connect to {} may {actions}: set [access] in the \
-             configuration",
-            reachable.join(" or ")
-        );
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -21,7 +21,7 @@ mod revocation;
 mod right;
 mod rules;
 
-pub use access::{Access, warn_if_reachable};
+pub use access::Access;
 pub use caller::{Caller, Denied};
 pub use identity::CertificateNames;
 pub use policy::{Policy, Rule};

@@ -19,6 +19,8 @@
 mod authority;
 mod connect;
 mod error;
+#[doc(hidden)]
+pub mod exposure;
 mod files;
 mod material;
 mod policy;

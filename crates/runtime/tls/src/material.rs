@@ -36,6 +36,8 @@ pub(crate) struct Material {
     pub(crate) http_client: Option<Arc<ClientConfig>>,
     /// The certificate of one's own.
     pub(crate) own: Option<CertificateDer<'static>>,
+    /// The certificates in the CA's file.
+    pub(crate) cas: Vec<CertificateDer<'static>>,
     /// Whether the CA knows nothing of that certificate.
     pub(crate) is_foreign: bool,
     /// The reason why the other side would refuse that certificate, see [`Usage::defect`].
@@ -58,17 +60,14 @@ impl Material {
             _ => Vec::new(),
         };
         let mut validities = Vec::new();
-        let (mut roots, mut authorities) = (None, Vec::new());
+        let (mut roots, mut cas) = (None, Vec::new());
         if let (Some(pem), Some(file)) = (&contents.ca, ca) {
-            let certificates = certificates(pem, file)?;
+            cas = certificates(pem, file)?;
             // One valid certificate is enough: while a CA is replaced, the file has both.
-            validities.extend(Validity::latest(file, &certificates));
-            if policy.accepts_authority {
-                authorities.clone_from(&certificates);
-            }
+            validities.extend(Validity::latest(file, &cas));
             let mut store = RootCertStore::empty();
-            for certificate in certificates {
-                let added = store.add(certificate);
+            for certificate in &cas {
+                let added = store.add(certificate.clone());
                 added.map_err(|error| TlsError::unusable(file, error))?;
             }
             roots = Some(Arc::new(store));
@@ -88,6 +87,10 @@ impl Material {
             Some(own) => TlsError::unusable_pair(own, error),
             None => TlsError::unusable(ca.unwrap_or(Path::new("")), error),
         };
+        let authorities = match policy.accepts_authority {
+            true => cas.clone(),
+            false => Vec::new(),
+        };
         let server = identity
             .as_ref()
             .map(|own| server(own, roots.clone(), authorities, usage, policy));
@@ -98,6 +101,7 @@ impl Material {
         let own = identity.and_then(|(chain, _)| chain.into_iter().next());
         Ok(Material {
             own,
+            cas,
             is_foreign,
             server: server.transpose().map_err(mismatch)?,
             client: client.transpose().map_err(mismatch)?,

@@ -1,7 +1,6 @@
-//! Security of a member's connections: its TLS files, and the warning where it speaks plain text.
+//! Security of a member's connections: its TLS files, and whether its network is trusted.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use quorate::NodeId;
@@ -44,8 +43,8 @@ pub(crate) struct Security {
     id: NodeId,
     /// The names in the certificates of all members.
     names: BTreeMap<NodeId, String>,
-    /// The operator wants no TLS where there is none.
-    plain_text: bool,
+    /// Whether ports beyond loopback may open without authentication.
+    pub(crate) plain_text: bool,
 }
 
 impl FileTls {
@@ -121,37 +120,6 @@ impl Security {
         let tls = Tls::of_server(key_pair(cert, key), ca.clone());
         let tls = tls.map_err(|error| Error::Config(format!("tls.clients: {error}")))?;
         Ok(Some(tls))
-    }
-
-    /// The warning of ports that other machines reach in plain text, unless the operator wants it so.
-    pub(crate) fn warning(
-        &self,
-        peers: Option<SocketAddr>,
-        clients: Option<SocketAddr>,
-    ) -> Option<String> {
-        let open = [
-            ("peers", peers, self.peers.is_some()),
-            ("clients", clients, self.clients.is_some()),
-        ];
-        let open = open.into_iter().filter_map(|(who, address, by_tls)| {
-            let address = address?;
-            let beyond = !address.ip().to_canonical().is_loopback();
-            (beyond && !by_tls).then_some((who, address))
-        });
-        let open: Vec<_> = open.collect();
-        if open.is_empty() || self.plain_text {
-            return None;
-        }
-        let list = |item: fn(&(&str, SocketAddr)) -> String| {
-            let items: Vec<_> = open.iter().map(item).collect();
-            items.join(" and ")
-        };
-        Some(format!(
-            "anyone in the network can read and change what {} send: set {} in the configuration to use TLS, or \
-             plain_text = true if the network is trusted",
-            list(|(who, address)| format!("{who} (at {address})")),
-            list(|(who, _)| format!("[tls.{who}]")),
-        ))
     }
 }
 

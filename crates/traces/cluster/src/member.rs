@@ -242,6 +242,7 @@ fn settings(options: &Options, identity: &Identity) -> (NodeOptions, Network) {
     node.event_log.clone_from(&options.event_log);
     let mut network = Network::new();
     network.tls = peer_tls(options.tls.as_ref());
+    network.plain_text = options.plain_text;
     network.listen.clone_from(&options.listen);
     (node, network)
 }

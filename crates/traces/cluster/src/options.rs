@@ -41,6 +41,8 @@ pub struct Options {
     pub repair_bytes_per_second: u64,
     /// Mutual TLS between nodes. Each certificate must name the host of its node's `peer` address.
     pub tls: Option<Tls>,
+    /// Whether the node may listen beyond loopback without TLS.
+    pub plain_text: bool,
     /// A directory in which to record the steps of the protocols, for `quorate conform`.
     pub event_log: Option<PathBuf>,
     /// Whether the node reports its part in hand-overs as traces.
@@ -66,6 +68,7 @@ impl Options {
             repair_delay: Duration::from_secs(600),
             repair_bytes_per_second: 32 << 20,
             tls: None,
+            plain_text: false,
             event_log: None,
             trace_hand_overs: false,
         }

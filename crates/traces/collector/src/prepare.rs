@@ -10,6 +10,7 @@ use quorate_access::Access;
 use quorate_export::forward;
 use quorate_intake::Cors;
 use quorate_sampling::Policies;
+use quorate_tls::exposure::{self, Callers, Port};
 use quorate_tls::{Expiry, KeyPair, Tls};
 
 use crate::config::{ConfigError, Forward, ForwardProtocol, Intake, ServerTls, Settings};
@@ -66,7 +67,7 @@ impl Settings {
         Ok(config)
     }
 
-    /// Validates the values as startup does, except for conditions that depend on the host, such as ports in use.
+    /// Validates the values as startup does, except for the protection of ports and for conditions of the host, such as ports in use.
     ///
     /// # Errors
     ///
@@ -82,15 +83,42 @@ impl Settings {
         Ok(())
     }
 
-    /// A warning for each certificate that has expired or soon will. A collector starts with such certificates.
+    /// Refuses a query port or a peer port that would serve other hosts without authentication. [`Settings::check`] does not,
+    /// because options may still change the settings of a file.
+    ///
+    /// The OTLP ports are exempt, because they return no stored data.
+    pub(crate) fn check_ports(&self, tls: &PortTls) -> Result<(), ConfigError> {
+        let clients = Vec::from_iter(tls.by_port().filter(|(port, _)| *port != "peers"));
+        let listen = self.cluster.listen.map(|address| address.to_string());
+        let peers = (listen.as_ref().or(self.cluster.peer.as_ref())).map(|address| Port {
+            address,
+            tls: tls.peers.as_ref(),
+            callers: Callers::Collectors { clients: &clients },
+        });
+        let query = Port {
+            address: &self.listen.query.to_string(),
+            tls: tls.query.as_ref(),
+            callers: Callers::Clients {
+                section: "query",
+                has_rules: self.access.is_some(),
+            },
+        };
+        let ports = Vec::from_iter(peers.into_iter().chain([query]));
+        exposure::check(&ports, self.plain_text)
+            .map_err(|error| ConfigError::Invalid(format!("{error}, or pass --plain-text")))
+    }
+
+    /// Checks the ports of complete settings, as a start does. Returns a warning for each certificate that has expired or soon
+    /// will; a collector starts with such certificates.
     ///
     /// # Errors
     ///
-    /// If the settings are invalid, or a file cannot be used.
+    /// If the settings are invalid, a file cannot be used, or a port must not open.
     #[doc(hidden)]
-    pub fn certificate_warnings(&self) -> Result<Vec<String>, ConfigError> {
+    pub fn check_security(&self) -> Result<Vec<String>, ConfigError> {
         let mut ports = self.prepare()?.tls;
         ports.peers = self.cluster.open_tls(self)?;
+        self.check_ports(&ports)?;
         let mut regions = Vec::new();
         for peer in &self.region.peers {
             regions.extend(peer.credentials().map_err(ConfigError::Invalid)?.tls);

@@ -1,10 +1,11 @@
 //! Starting, serving, stopping.
 
+use quorate_process::pages::Hosts;
 use quorate_process::task::{self, Tasks};
 use std::fmt::Display;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use quorate_access::{Access, warn_if_reachable};
+use quorate_access::Access;
 use quorate_analysis::History;
 use quorate_cluster::{Cluster, Ending, open_queue};
 use quorate_export::forward::{self, Forwarder};
@@ -142,6 +143,7 @@ impl Collector {
         let tenants = Tenants::new(config.tenant.id.as_deref())?;
         let node = config.cluster.options(&config)?;
         prepared.tls.peers = node.as_ref().and_then(|node| node.tls.clone());
+        config.check_ports(&prepared.tls)?;
         let is_node = node.is_some();
         if !is_node && quorate_cluster::is_member(&config.data.dir) {
             return Err(StartError::Config(ConfigError::Invalid(format!(
@@ -154,7 +156,9 @@ impl Collector {
         let listeners = Listeners::bind(&config.listen).await?;
         let addresses = listeners.addresses();
         let (waiting, reason) = watch::channel("opening the data directory".to_owned());
-        let mut starting = starting::serve(&listeners.query, prepared.tls.query.as_ref(), reason)
+        let hosts = Hosts::Local.or_any_if(config.plain_text || access.is_some());
+        let query_tls = prepared.tls.query.as_ref();
+        let mut starting = starting::serve(&listeners.query, query_tls, hosts, reason)
             .map_err(StartError::io("listening for health probes"))?;
         let history = config.data.dir.join("history.json");
         let opening = {
@@ -170,10 +174,6 @@ impl Collector {
         retention::expire_statistics(&pipeline);
         let others = Tasks::default();
         if let Some(node) = node {
-            if node.tls.is_none() {
-                let address = node.listen.as_ref().unwrap_or(&node.peer);
-                warn_if_plain_text(address);
-            }
             cluster::start(&pipeline, node, waiting).await?;
         } else {
             // No query may find the traces that have expired during the stop.
@@ -189,21 +189,15 @@ impl Collector {
         }
         starting.shutdown().await;
         let sealers = Sealers::start(&pipeline, &others)?;
-        match access.clone() {
-            Some(access) => drop(
-                others.spawn_endless("access rules", async move { match access.watch().await {} }),
-            ),
-            None => {
-                warn_if_reachable([addresses.grpc, addresses.http], "send spans");
-                warn_if_reachable([addresses.query], "read all traces");
-            }
+        if let Some(access) = access.clone() {
+            others.spawn_endless("access rules", async move { match access.watch().await {} });
         }
         // The listeners share the routes, and with them the limits on queries.
         let routes = query_routes(&pipeline, &tls, access.as_ref());
         for listener in listeners.query.into_listeners() {
             others.spawn_endless(
                 "query port",
-                serve_queries(listener, tls.query.clone(), routes.clone()),
+                serve_queries(listener, tls.query.clone(), hosts, routes.clone()),
             );
         }
         for (_, tls) in tls.by_port() {
@@ -430,17 +424,6 @@ async fn recover_log(pipeline: Arc<Pipeline>) -> Result<(), StartError> {
     Ok(())
 }
 
-fn warn_if_plain_text(address: &str) {
-    let host = quorate_tls::host(address);
-    let is_loopback = host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    if !is_loopback && host != "localhost" {
-        tracing::warn!(
-            "the peer port {address} has no TLS: whoever reaches it can join the cluster and read all traces. Add \
-             [tls.peers] to the configuration"
-        );
-    }
-}
-
 /// Opens everything in the data directory; blocks.
 fn open(
     config: &Settings,
@@ -631,6 +614,7 @@ fn intake_options(pipeline: &Pipeline, cors: Option<Cors>, tls: Option<Tls>) -> 
         },
         cors,
         tls,
+        hosts: Hosts::Local.or_any_if(pipeline.config.plain_text),
         stats: Arc::clone(&pipeline.intake),
     }
 }
@@ -654,8 +638,8 @@ fn query_routes(pipeline: &Arc<Pipeline>, tls: &PortTls, access: Option<&Access>
     }
 }
 
-async fn serve_queries(listener: TcpListener, tls: Option<Tls>, routes: Router) {
-    if let Err(error) = serve_http(listener, tls, routes).await {
+async fn serve_queries(listener: TcpListener, tls: Option<Tls>, hosts: Hosts, routes: Router) {
+    if let Err(error) = serve_http(listener, tls, hosts, routes).await {
         tracing::error!(%error, "queries can no longer be answered");
     }
 }

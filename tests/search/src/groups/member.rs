@@ -6,7 +6,7 @@ use super::state::{Command, Work};
 use super::store::{Answer, List, Switches};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use quorate::node::{DiskFull, MembershipStatus, RestoreError};
+use quorate::node::{DiskFull, MembershipStatus, Network, RestoreError};
 use quorate::replica::{GroupSet, GroupSetError, NotReady, Outcome, Reads, RoleName, SessionId};
 use quorate::stored::{StoreError, StoreOptions, StoredReplica};
 use quorate::task;
@@ -97,8 +97,10 @@ async fn run(settings: Settings) -> Result<(), StoreError> {
     let id = |node| NodeId(node as u32 + 1);
     let members = (0..MEMBERS).map(|node| (id(node), settings.peers[node].to_string()));
     let options = NodeOptions::new("search", id(settings.node), members, &settings.data);
+    let mut network = Network::new();
+    network.plain_text = true;
     if settings.restores {
-        let node = match Node::restore(options).await {
+        let node = match Node::restore_in(options, network).await {
             // An earlier attempt was complete when it was interrupted.
             Err(RestoreError::NotEmpty { .. }) => return Ok(()),
             other => other?,
@@ -106,7 +108,7 @@ async fn run(settings: Settings) -> Result<(), StoreError> {
         Member::start(&node, &settings)?;
         return Ok(node.shutdown().await?);
     }
-    let node = Node::open(options).await?;
+    let node = Node::open_in(options, network).await?;
     let member = Member::start(&node, &settings)?;
     let listener = TcpListener::bind(settings.client).await?;
     let serve = async {

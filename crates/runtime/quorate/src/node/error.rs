@@ -13,7 +13,8 @@ pub enum NodeError {
     /// Two members have the same address.
     #[error("invalid configuration: members {0} and {1} have the same address {2}")]
     SameAddress(NodeId, NodeId, String),
-    /// This node's address cannot be listened on: it is in use, or belongs to another machine.
+    /// This node's address cannot be listened on: it is in use, belongs to another machine, or is beyond loopback without
+    /// [TLS](super::Network::tls) or [`plain_text`](super::Network::plain_text).
     #[error("cannot listen for peers on {address}: {source}")]
     Listen {
         /// The address.

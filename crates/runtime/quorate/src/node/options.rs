@@ -3,9 +3,12 @@
 use crate::NodeId;
 use crate::node::NodeError;
 use quorate_transport::PeerTls;
+use quorate_transport::tls::exposure::{self, Callers, Port};
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::net::TcpListener;
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +41,9 @@ pub struct Network {
     ///
     /// The certificates' files may be replaced at any time. A joining member announces the name in its own certificate.
     pub tls: Option<PeerTls>,
+    /// Declares the network trusted. Without this or TLS, a node opens only on a loopback address, because every caller of its
+    /// port could read and change all data.
+    pub plain_text: bool,
     /// Whether the cluster exists already, and will [add](crate::replica::AsLeader::change_members) this node. Applies only to a
     /// node with a new data directory.
     pub joins: bool,
@@ -47,9 +53,27 @@ pub struct Network {
 }
 
 impl Network {
-    /// The defaults: plain text, listening at the node's own member address.
+    /// The defaults: no TLS, and listening at the node's own member address, which must then be on loopback.
     pub fn new() -> Self {
         Network::default()
+    }
+
+    /// Refuses a listener that would let other hosts act as members.
+    pub(crate) fn check(&self, listener: &TcpListener) -> Result<(), NodeError> {
+        // An address that is not known does not count as loopback.
+        let address = (listener.local_addr()).map_or_else(|_| String::new(), |it| it.to_string());
+        let port = Port {
+            address: &address,
+            tls: self.tls.as_ref().map(|peers| &peers.tls),
+            callers: Callers::Members,
+        };
+        let Err(_) = exposure::check(&[port], self.plain_text) else {
+            return Ok(());
+        };
+        let advice = "other hosts could act as members: use `Node::open_in` with `Network::tls`, or with \
+                      `Network::plain_text` if the network is trusted";
+        let source = io::Error::new(io::ErrorKind::PermissionDenied, advice);
+        Err(NodeError::Listen { address, source })
     }
 }
 

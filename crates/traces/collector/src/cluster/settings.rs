@@ -125,6 +125,7 @@ impl ClusterSettings {
         options.trace_hand_overs = self.trace_hand_overs;
         options.event_log.clone_from(&self.event_log);
         options.tls = self.open_tls(config)?;
+        options.plain_text = config.plain_text;
         Ok(Some(options))
     }
 

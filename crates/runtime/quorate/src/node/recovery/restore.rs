@@ -151,6 +151,7 @@ impl Node {
     ) -> Boxed<'static, Result<Self, RestoreError>> {
         Box::pin(async move {
             let listener = Self::listen(&options, &network).await?;
+            network.check(&listener)?;
             clear(&options)?;
             let failure = Arc::<Failure>::default();
             let log = RecordLog::open(&options.data, failure.log_options(), Disk::real());
