@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod barrier;
 pub(crate) mod broadcast;
+pub(crate) mod certificates;
 mod client;
 pub(crate) mod clock;
 pub(crate) mod cluster;
@@ -46,6 +47,8 @@ pub(crate) enum Command {
     Collector(collector::CollectorArgs),
     /// Run a local cluster, show the status of a cluster, or transfer leadership.
     Cluster(cluster::ClusterArgs),
+    /// Create or renew the TLS certificates of a cluster, from its configuration.
+    Certificates(certificates::CertificatesArgs),
     /// Save the data of all replicated services in one file, and restore it.
     Backup(backup::BackupArgs),
     /// Read and write the replicated key-value store.
@@ -110,6 +113,7 @@ impl Command {
             #[cfg(feature = "collector")]
             Command::Collector(collector) => collector.run(),
             Command::Cluster(cluster) => cluster.run(),
+            Command::Certificates(certificates) => certificates.run(),
             Command::Backup(backup) => backup.run(),
             Command::Kv(kv) => kv.run(),
             Command::Lock(lock) => lock.run(),

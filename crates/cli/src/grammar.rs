@@ -53,7 +53,14 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Run a cluster",
-        &["cluster", "node", "member", "backup", "clock"],
+        &[
+            "cluster",
+            "node",
+            "member",
+            "certificates",
+            "backup",
+            "clock",
+        ],
     ),
     (
         "Use its services",

@@ -8,6 +8,7 @@
 
 mod added_machines;
 mod backups;
+mod certificates;
 mod clients;
 mod clock;
 mod collector;
