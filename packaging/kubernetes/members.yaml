@@ -1,4 +1,6 @@
 # A cluster of three members. See docs/operations/kubernetes.md.
+# The pods wait for a Secret with their certificates:
+#   quorate certificates members.toml --dir members --secret quorate-tls | kubectl apply --filename -
 # Found it once, when the pods run. Never do that in a hook or a job: it would found an empty cluster if the volumes are missing.
 #   kubectl exec quorate-0 -- quorate cluster init --timeout 5m
 apiVersion: v1
@@ -62,9 +64,11 @@ spec:
           # A member's id is the number of its pod plus one.
           args:
             - |
+              member=`expr ${POD_NAME##*-} + 1`
+              files=/etc/quorate/tls/member-$member
               cat >/var/lib/quorate/node.toml <<END
               cluster = "quorate"
-              id = `expr ${POD_NAME##*-} + 1`
+              id = $member
               data = "/var/lib/quorate/data"
               listen_peer = "0.0.0.0:7101"
               listen_client = "0.0.0.0:7201"
@@ -73,6 +77,9 @@ spec:
               1 = { peer = "quorate-0.quorate:7101", client = "quorate-0.quorate:7201" }
               2 = { peer = "quorate-1.quorate:7101", client = "quorate-1.quorate:7201" }
               3 = { peer = "quorate-2.quorate:7101", client = "quorate-2.quorate:7201" }
+              [tls]
+              peers = { ca = "$files.peer-ca.crt", cert = "$files.peer.crt", key = "$files.peer.key" }
+              clients = { ca = "$files.ca.crt", cert = "$files.server.crt", key = "$files.server.key" }
               END
               # A restore refuses a data directory that has taken part, so a request that is left behind does no harm.
               if [ "$RESTORE_POD" = "$POD_NAME" ]; then
@@ -87,6 +94,10 @@ spec:
             - name: RESTORE_POD
               valueFrom:
                 configMapKeyRef: {name: quorate-restore, key: pod, optional: true}
+            # For commands under `kubectl exec`.
+            - {name: QUORATE_TLS_CA, value: /etc/quorate/tls/client-admin.ca.crt}
+            - {name: QUORATE_TLS_CERT, value: /etc/quorate/tls/client-admin.client.crt}
+            - {name: QUORATE_TLS_KEY, value: /etc/quorate/tls/client-admin.client.key}
           ports:
             - {name: peer, containerPort: 7101}
             - {name: client, containerPort: 7201}
@@ -112,6 +123,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/quorate}
+            # Without `subPath`, so that renewed certificates reach a running pod.
+            - {name: tls, mountPath: /etc/quorate/tls, readOnly: true}
+      volumes:
+        - name: tls
+          secret: {secretName: quorate-tls, defaultMode: 0440}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -4,9 +4,12 @@
 //! That needs namespaces, so the tests of pods run in real time.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 
 use quorate_tests::collector_cluster::CollectorCluster;
 use quorate_tests::http;
@@ -19,8 +22,17 @@ use quorate_tests::{binary, chance};
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::{self, ClientConfig, ClientConnection, RootCertStore};
 
 const PODS: usize = 3;
+
+const TOKEN: &str = "the-token-of-the-administrator-in-a-test";
+
+/// The collectors' access rules as the manual has them, with the hash of [`TOKEN`].
+const RULES: &str = "[anonymous]\nroles = ['send-spans']\n[clients.admin]\nroles = ['admin']\n\
+                     token_sha256 = ['4faf260c34de0a74e9bef3fe714d56c89137731bbdb4253819fd7bc06cfd99a3']\n";
 
 fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -84,7 +96,78 @@ impl StatefulSet {
             );
             return None;
         }
+        set.mount_secrets();
         Some(set)
+    }
+
+    /// Creates the Secret with the command in the manifest's comment.
+    fn mount_secrets(&self) {
+        let (arguments, _) = self
+            .value("#   quorate certificates")
+            .split_once(" |")
+            .unwrap();
+        let (config, options) = arguments.split_once(' ').unwrap();
+        let config = path(&format!("packaging/kubernetes/{config}"));
+        let script = format!("quorate certificates {config:?} {options}");
+        let output = self.in_pod(&script).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let secret: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let name = secret["metadata"]["name"].as_str().unwrap();
+        assert!(self.manifest.contains(&format!("{{secretName: {name},")));
+        let [tls, access] = ["tls", "access"].map(|it| self.dir.path().join(it));
+        for folder in [&tls, &access] {
+            fs::create_dir(folder).unwrap();
+        }
+        for (file, text) in secret["stringData"].as_object().unwrap() {
+            assert!(!file.starts_with("authority"));
+            fs::write(tls.join(file), text.as_str().unwrap()).unwrap();
+        }
+        fs::write(access.join("access.toml"), RULES).unwrap();
+        fs::write(access.join("admin.token"), TOKEN).unwrap();
+    }
+
+    /// Replaces the paths at which a pod has its Secrets.
+    fn mounted(&self, text: &str) -> String {
+        text.replace("/etc/quorate", self.dir.path().to_str().unwrap())
+    }
+
+    /// The body of a successful response. Only a request by TLS has the `token`.
+    fn get(&self, url: &str, token: Option<&str>) -> Option<String> {
+        let Some(rest) = url.strip_prefix("https://") else {
+            return get(url);
+        };
+        let (address, path) = rest.split_once('/').unwrap();
+        let ca = CertificateDer::from_pem_file(self.dir.path().join("tls/client-admin.ca.crt"));
+        let mut roots = RootCertStore::empty();
+        roots.add(ca.unwrap()).unwrap();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = ClientConfig::builder_with_provider(provider);
+        let config = config.with_safe_default_protocol_versions().unwrap();
+        let config = config.with_root_certificates(roots);
+        let config = Arc::new(config.with_no_client_auth());
+        let name = "quorate-collector-query".try_into().unwrap();
+        let connection = ClientConnection::new(config, name).unwrap();
+        let mut stream = rustls::StreamOwned::new(connection, TcpStream::connect(address).ok()?);
+        let header = token.map(|it| format!("authorization: Bearer {it}\r\n"));
+        let header = header.unwrap_or_default();
+        let request = format!("GET /{path} HTTP/1.0\r\nhost: {address}\r\n{header}\r\n");
+        stream.write_all(request.as_bytes()).ok()?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        let (head, body) = response.split_once("\r\n\r\n")?;
+        (head.split(' ').nth(1) == Some("200")).then(|| body.to_owned())
+    }
+
+    /// Checks the first pod's configuration with the addresses that it has in a real pod, which are beyond loopback.
+    fn check_configuration(&self, command: &str) {
+        let file = self.volume(0).join(format!("{command}.toml"));
+        let text = fs::read_to_string(file).unwrap();
+        let real = text.replace(&self.addresses[0], "0.0.0.0");
+        assert!(real != text && !real.contains("plain_text"));
+        fs::write(self.dir.path().join("real.toml"), real).unwrap();
+        let mut check = self.in_pod(&format!("quorate {command} config check real.toml"));
+        let output = check.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
 
     /// The rest of the first line that follows `key`.
@@ -101,6 +184,13 @@ impl StatefulSet {
         command
             .current_dir(self.dir.path())
             .env("RESOLV_MULTI", "on");
+        let variables = self.manifest.lines().filter_map(|line| {
+            let variable = line.trim().strip_prefix("- {name: ")?.strip_suffix('}')?;
+            variable.split_once(", value: ")
+        });
+        for (name, value) in variables {
+            command.env(name, self.mounted(value.trim_matches('"')));
+        }
         command
     }
 
@@ -113,15 +203,9 @@ impl StatefulSet {
 
     /// The container's command as a shell script.
     fn script(&self) -> String {
-        let (_, rest) = self.manifest.split_once("args:\n").unwrap();
-        let lines = rest
-            .lines()
-            .map(str::trim)
-            .take_while(|line| *line != "env:");
-        match Vec::from_iter(lines).as_slice() {
-            ["- |", script @ ..] => script.join("\n"),
-            arguments => format!("exec quorate {}", arguments.join(" ").replace("- ", "")),
-        }
+        let (_, rest) = self.manifest.split_once("- |\n").unwrap();
+        let lines = rest.lines().map(str::trim);
+        self.mounted(&Vec::from_iter(lines.take_while(|line| *line != "env:")).join("\n"))
     }
 
     /// Starts a pod at an address that none has had before.
@@ -149,7 +233,6 @@ impl StatefulSet {
         fs::create_dir_all(&volume).unwrap();
         let script = self
             .script()
-            .replace("$(POD_NAME)", &name)
             .replace("0.0.0.0", &self.addresses[pod])
             .replace("/var/lib/quorate", volume.to_str().unwrap());
         let mut command = self.in_pod(&script);
@@ -170,8 +253,13 @@ impl StatefulSet {
 
     fn url(&self, pod: usize, port_name: &str, path: &str) -> String {
         let port = self.value(&format!("{{name: {port_name}, containerPort:"));
+        let scheme = if port_name == "query" {
+            "https"
+        } else {
+            "http"
+        };
         format!(
-            "http://{}:{}{path}",
+            "{scheme}://{}:{}{path}",
             self.addresses[pod],
             port.trim_end_matches('}')
         )
@@ -181,8 +269,10 @@ impl StatefulSet {
     async fn passes(&self, pod: usize, probe: &str) {
         let target = self.value(probe).strip_prefix("httpGet: {path: ").unwrap();
         let (path, port) = target.trim_end_matches('}').split_once(", port: ").unwrap();
-        let url = self.url(pod, port, path);
-        until(&format!("{url} answers"), || get(&url).is_some()).await;
+        let secured = port.strip_suffix(", scheme: HTTPS");
+        let url = self.url(pod, secured.unwrap_or(port), path);
+        assert_eq!(secured.is_some(), url.starts_with("https:"));
+        until(&format!("{url} answers"), || self.get(&url, None).is_some()).await;
     }
 
     async fn all_ready(&self) {
@@ -228,6 +318,7 @@ async fn the_collectors_of_the_manifest_keep_their_traces_through_new_addresses_
     };
     set.roll_out().await;
     set.all_ready().await;
+    set.check_configuration("collector");
     let spans = request("shop", (1..21).map(|trace| span(trace, 1, 0)).collect());
     let url = set.url(0, "otlp-http", "/v1/traces");
     let send = || {
@@ -239,7 +330,7 @@ async fn the_collectors_of_the_manifest_keep_their_traces_through_new_addresses_
     until("the spans are acknowledged", || send().is_ok()).await;
     set.restart().await;
     let ids_if_settled = |set: &StatefulSet| {
-        let status = get(&set.url(1, "query", "/api/quorate/cluster"))?;
+        let status = set.get(&set.url(1, "query", "/api/quorate/cluster"), Some(TOKEN))?;
         let status: Value = serde_json::from_str(&status).unwrap();
         let nodes = status["nodes"].as_array()?.iter();
         (status["settled"] == true)
@@ -256,9 +347,16 @@ async fn the_collectors_of_the_manifest_keep_their_traces_through_new_addresses_
         ids_if_settled(&set) == Some(vec![2, 3, 4])
     })
     .await;
-    let is_found =
-        |trace| get(&set.url(0, "query", &format!("/api/quorate/traces/{}", hex(trace)))).is_some();
+    let url = |trace| set.url(0, "query", &format!("/api/quorate/traces/{}", hex(trace)));
+    let is_found = |trace| set.get(&url(trace), Some(TOKEN)).is_some();
     until("all traces are found", || (1..21).all(is_found)).await;
+    assert_eq!(set.get(&url(1), None), None);
+    // A real pod reaches its own collector at the address in its environment.
+    let from = "--from https://quorate-collector-0.quorate-collector-peers:16686";
+    let status = set
+        .in_pod(&format!("quorate collector status {from}"))
+        .output();
+    assert!(String::from_utf8_lossy(&status.unwrap().stdout).contains("quorate-collector-2"));
 }
 
 #[tokio::test]
@@ -273,6 +371,7 @@ async fn the_members_of_the_manifest_keep_their_keys_through_new_addresses_and_a
     let founded = set.in_pod(&init).output().unwrap();
     assert!(founded.status.success(), "{founded:?}");
     set.all_ready().await;
+    set.check_configuration("node");
     let kv = |set: &StatefulSet, arguments: &str| {
         let mut command = set.in_pod(&format!("quorate kv {arguments}"));
         let endpoints = "quorate-0.quorate:7201,quorate-1.quorate:7201,quorate-2.quorate:7201";
