@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use quorate::Node;
 use quorate_process::exposition::{self, Format, Monitored};
 use quorate_process::http;
+use quorate_process::pages::Hosts;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -18,7 +19,11 @@ pub(crate) struct Repairing(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 
 impl Repairing {
     /// Answers on `port` if `node` has damaged groups.
-    pub(crate) fn report(node: &Node, port: Option<&TcpListener>) -> io::Result<Self> {
+    pub(crate) fn report(
+        node: &Node,
+        port: Option<&TcpListener>,
+        hosts: Hosts,
+    ) -> io::Result<Self> {
         let groups = node.log().damaged_groups();
         let Some(port) = port.filter(|_| !groups.is_empty()) else {
             return Ok(Repairing(None));
@@ -30,7 +35,7 @@ impl Repairing {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             builder.enable_all().build()?.block_on(async {
                 tokio::select! {
-                    never = http::serve(TcpListener::from_std(port)?, None, routes) => match never {},
+                    never = http::serve(TcpListener::from_std(port)?, None, hosts, routes) => match never {},
                     _ = stopped => io::Result::Ok(()),
                 }
             })

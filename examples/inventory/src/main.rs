@@ -11,11 +11,13 @@ mod failover;
 #[cfg(test)]
 mod tests;
 
-use axum::extract::{Path, State};
+use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
+use axum::middleware::map_request_with_state;
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use inventory::{Command, Goods, Inventory, Response};
+use quorate::process::{Hosts, PageGuard};
 use quorate::{GroupId, Node, NodeId, NodeOptions, Replica, RequestError, Tuning};
 use std::error::Error;
 use std::process::ExitCode;
@@ -58,12 +60,16 @@ async fn serve() -> Result<(), Box<dyn Error>> {
         _ = ctrl_c() => return Ok(node.shutdown().await?),
     }
 
+    let listener = TcpListener::bind(("127.0.0.1", 8000 + me.0 as u16)).await?;
     let routes = Router::new()
         .route("/stock/{item}", get(stock))
         .route("/stock/{item}/{pieces}", post(receive))
         .route("/orders/{order}/{item}/{pieces}", put(fulfil))
+        .layer(map_request_with_state(
+            PageGuard::new(listener.local_addr()?, Hosts::Local),
+            refuse_pages,
+        ))
         .with_state(shop.clone());
-    let listener = TcpListener::bind(("127.0.0.1", 8000 + me.0 as u16)).await?;
     println!("member {me} serves at http://{}", listener.local_addr()?);
     let mut terminate = signal(SignalKind::terminate())?;
     let replica = shop.clone();
@@ -84,6 +90,17 @@ async fn serve() -> Result<(), Box<dyn Error>> {
         return Err("the replica has stopped".into());
     }
     Ok(())
+}
+
+/// Keeps the web pages of other sites from using the API through a browser on this machine.
+async fn refuse_pages(
+    State(guard): State<PageGuard>,
+    request: Request,
+) -> Result<Request, (StatusCode, String)> {
+    match guard.check(request.method().as_str(), |it| request.headers().get(it)) {
+        Ok(()) => Ok(request),
+        Err(page) => Err((StatusCode::FORBIDDEN, page.to_string())),
+    }
 }
 
 async fn stock(State(shop): Shop, Path(item): Path<String>) -> Answer {

@@ -23,7 +23,7 @@ pub(crate) use menu::Group;
 pub(crate) use polled::UNPOLLED_MAX;
 pub use recorded::RecordedRun;
 pub(crate) use search::Searched;
-pub(crate) use server::{Answer, answer, content, path};
+pub(crate) use server::{Answer, admitted, answer, content, not_found, path};
 
 use self::look::Look;
 use self::nodes::Nodes;

@@ -18,10 +18,12 @@ pub(crate) use grpc::{Grpc, Metered};
 
 use crate::errors::Reply;
 use crate::server::Server;
+use crate::server::callers::Client;
 use axum::Router;
-use axum::http::{Request, Response, header};
+use axum::http::{Request, Response, Version, header};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use quorate::process::PageGuard;
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
@@ -45,6 +47,8 @@ fn requires_leader<T>(request: &tonic::Request<T>) -> bool {
 pub(crate) struct Port {
     grpc: Option<Grpc>,
     http: Router,
+    /// A Unix socket has no guard, because a browser cannot reach it.
+    pub(crate) pages: Option<PageGuard>,
 }
 
 impl Port {
@@ -61,7 +65,11 @@ impl Port {
             (None, with_gateway),
             (None, http::router(server, None)),
         ]
-        .map(|(grpc, http)| Port { grpc, http })
+        .map(|(grpc, http)| Port {
+            grpc,
+            http,
+            pages: None,
+        })
     }
 }
 
@@ -74,18 +82,31 @@ impl Service<Request<Body>> for Port {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let kind = request.headers().get(header::CONTENT_TYPE);
-        let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let is_grpc = is_grpc(&request);
         match &self.grpc {
             Some(grpc) if is_grpc => grpc.call(request),
             None if is_grpc => grpc::refuse(grpc::not_here(request.uri().path())),
             _ => {
+                if let Some(guard) = self.pages {
+                    request.extensions_mut().insert(guard);
+                }
                 let response = self.http.call(request);
                 Box::pin(async { Ok(response.await?.map(|body| Metered::plain(Body::new(body)))) })
             }
         }
     }
+}
+
+/// Whether a request is a gRPC call, which bypasses the rules for browsers. A page can set gRPC's content type, but a browser
+/// speaks HTTP/2 only over TLS, and always adds `Origin` to a `POST`.
+fn is_grpc(request: &Request<Body>) -> bool {
+    let headers = request.headers();
+    let is_secure = || (request.extensions().get::<Client>()).is_some_and(|it| it.is_secure);
+    let kind = headers.get(header::CONTENT_TYPE);
+    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        && request.version() == Version::HTTP_2
+        && !(headers.contains_key(header::ORIGIN) && is_secure())
 }
 
 /// The routes of the peer port. A promoted learner must open that port before it can have a server.

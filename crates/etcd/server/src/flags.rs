@@ -65,7 +65,7 @@ pub(crate) const SERVER: &[Flag] = &[
     ("bcrypt-cost", "10", "The cost of new password hashes, from 4 to 31. Any other number means 10."),
     ("enable-grpc-gateway", "true", "Serves the JSON gateway under /v3."),
     ("cors", "", "The origins whose pages may use the HTTP paths, or `*`."),
-    ("host-whitelist", "", "The host names under which HTTP is served without TLS [default: all]."),
+    ("host-whitelist", "", "The host names under which HTTP is served without TLS, or `*` [default: on loopback only local names, otherwise all]."),
     ("max-concurrent-streams", "0", "The most calls of one connection, and of the whole gateway. 0 is no limit."),
     ("grpc-keepalive-interval", "2h", "The silence after which a client gets a ping, at least 1s. 0 turns pings off."),
     ("grpc-keepalive-timeout", "20s", "The time after which a client that has not answered a ping is disconnected."),

@@ -12,7 +12,7 @@ use bytes::{Buf, BytesMut};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use quorate::process;
+use quorate::process::{self, Hosts, PageGuard};
 use quorate::protocol::transport;
 use quorate::protocol::transport::Gathering;
 use quorate::protocol::transport::tls::{HandshakeError, common_name};
@@ -140,11 +140,14 @@ impl Listener {
             .accept_http1(true)
             .http2_keepalive_interval(ping_interval)
             .http2_keepalive_timeout(ping_timeout);
-        let (builder, server, port) = (
+        let (builder, server, mut port) = (
             builder.max_concurrent_streams(server.config.streams_max),
             server.clone(),
             port.clone(),
         );
+        if let Socket::Tcp(socket) = &self.socket {
+            port.pages = Some(PageGuard::new(socket.local_addr()?, Hosts::Local));
+        }
         Ok(async move {
             let stop = server.stopping();
             if let Err(error) = builder

@@ -19,6 +19,8 @@ mod host;
 mod internals;
 #[path = "store/members.rs"]
 mod members;
+#[path = "store/pages.rs"]
+mod pages;
 #[path = "store/peers.rs"]
 mod peers;
 #[path = "store/rescue.rs"]

@@ -68,7 +68,7 @@ use fnv::FnvHasher;
 use quorate_machine::{Effects, Event, GroupId, NodeId};
 use quorate_transport::{Malformed, Wire};
 use serde::{Deserialize, Serialize};
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::hash::Hasher;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
@@ -346,7 +346,8 @@ fn next_file(folder: &Path, node: NodeId, group: GroupId) -> io::Result<(File, u
     let mut number = 1;
     loop {
         let path = folder.join(format!("{node}-{group}-{number:06}.jsonl"));
-        match OpenOptions::new().create_new(true).append(true).open(path) {
+        let mut options = quorate_process::disk::private_file();
+        match options.create_new(true).append(true).open(path) {
             Ok(file) => return Ok((file, number)),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
             Err(error) => return Err(error),

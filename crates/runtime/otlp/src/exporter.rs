@@ -87,6 +87,14 @@ impl Exporter {
         if let Some(endpoint) = &endpoint {
             check_endpoint(endpoint)?;
         }
+        // OpenTelemetry's errors quote the endpoint.
+        let whole = endpoint.clone().filter(|it| !it.is_empty());
+        let public = |error: opentelemetry_otlp::ExporterBuildError| match &whole {
+            Some(url) => {
+                (error.to_string()).replace(url, &quorate_process::secrets::public_url(url))
+            }
+            None => error.to_string(),
+        };
         // Only the timeout ends the retries. By default they last a second, which is too short for a backend's restart.
         let retries = RetryPolicy::default().with_max_retries(usize::MAX);
         let (builder, last_request) = (
@@ -109,7 +117,7 @@ impl Exporter {
                 if scheme.is_some_and(|it| it.map_or(!is_insecure, |it| it == "https")) {
                     builder = builder.with_tls_config(grpc_tls()?);
                 }
-                builder.with_retry_policy(retries).build()?
+                builder.with_retry_policy(retries).build().map_err(public)?
             }
             Some("http/protobuf") | None => {
                 let client = match scheme.as_ref().map(Option::as_deref) {
@@ -124,7 +132,8 @@ impl Exporter {
                     .with_headers(headers())
                     .with_retry_policy(retries)
                     .with_http_client(Http(client, last_request.clone()))
-                    .build()?
+                    .build()
+                    .map_err(public)?
             }
             Some(other) => {
                 return Err(

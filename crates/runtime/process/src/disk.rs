@@ -1,8 +1,8 @@
 //! Free space, private directories and atomic file replacement.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
 /// The size of a file system.
@@ -61,15 +61,32 @@ fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
     sync_dir(parent(path))
 }
 
+/// Like [`File::options`], but a new file gets mode 600. Other users may be able to enter a directory that the operator has created.
+pub fn private_file() -> OpenOptions {
+    let mut options = File::options();
+    options.mode(0o600);
+    options
+}
+
+/// Like [`File::create`], but a new file gets mode 600.
+///
+/// # Errors
+///
+/// If the file cannot be created or opened.
+pub fn create_private_file(path: &Path) -> io::Result<File> {
+    let mut options = private_file();
+    options.write(true).create(true).truncate(true).open(path)
+}
+
 /// Replaces the file at `path` with `contents`. After a crash the file has either the old or the new contents, and
-/// the new ones once this returns. The temporary file is `path` with the extension `new`.
+/// the new ones once this returns. The temporary file is `path` with the extension `new`. The file gets mode 600.
 ///
 /// # Errors
 ///
 /// If the file cannot be written, renamed or synced.
 pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
-    let mut file = File::create(&temporary)?;
+    let mut file = create_private_file(&temporary)?;
     file.write_all(contents)?;
     file.sync_all()?;
     rename(&temporary, path)
@@ -155,6 +172,7 @@ mod tests {
         let path = temp.path().join("state.json");
         replace(&path, b"first, and longer").unwrap();
         replace(&path, b"second").unwrap();
+        assert_eq!(mode(&path), 0o600);
         fs::create_dir(path.with_extension("new")).unwrap();
         assert!(replace(&path, b"third").is_err());
         assert_eq!(fs::read(&path).unwrap(), b"second");

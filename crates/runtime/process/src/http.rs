@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::Extensions;
+use axum::http::{Extensions, StatusCode};
+use axum::response::IntoResponse;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -19,6 +20,7 @@ use tokio::time::timeout;
 
 use crate::connections::{ABANDONED_CALLS_MAX, HTTP_BUSY, Listener};
 use crate::descriptors::{Callers, TLS_BUSY, connection_limit};
+use crate::pages::{Hosts, PageGuard};
 use crate::task::SpawnBoxed;
 
 /// The time for a new connection to send its first byte.
@@ -45,25 +47,28 @@ pub type Established = (Box<dyn Connection>, Extensions);
 pub type Handshake = Arc<dyn Fn(TcpStream) -> BoxFuture<Option<Established>> + Send + Sync>;
 
 /// Serves `routes` until the future is dropped, which also closes the connections. The extensions of each request
-/// contain the client's `SocketAddr`.
+/// contain the client's `SocketAddr`. A [`PageGuard`] refuses the requests of other sites' pages.
 ///
 /// The port takes at most a quarter of the descriptors that clients may use, so a flood on it cannot lock them out.
 /// The future is boxed so that the HTTP server is compiled only once.
 pub fn serve(
     listener: TcpListener,
     handshake: Option<Handshake>,
+    hosts: Hosts,
     routes: Router,
 ) -> BoxFuture<Infallible> {
     let connections_max = connection_limit(Callers::Clients) as usize / 4;
-    Box::pin(accept(listener, handshake, routes, connections_max))
+    Box::pin(accept(listener, handshake, hosts, routes, connections_max))
 }
 
 async fn accept(
     listener: TcpListener,
     handshake: Option<Handshake>,
+    hosts: Hosts,
     routes: Router,
     connections_max: usize,
 ) -> Infallible {
+    let guard = PageGuard::of_listener(listener.local_addr(), hosts.or_any_if(handshake.is_some()));
     let refusal = handshake.as_ref().map_or(HTTP_BUSY, |_| &TLS_BUSY);
     let mut listener = Listener::new(listener, Callers::Operators, refusal);
     let mut connections = JoinSet::new();
@@ -71,7 +76,8 @@ async fn accept(
         let stream = listener.accept().await;
         while connections.try_join_next().is_some() {}
         if connections.len() < connections_max {
-            connections.spawn_boxed(serve_connection(stream, handshake.clone(), routes.clone()));
+            let served = serve_connection(stream, handshake.clone(), guard, routes.clone());
+            connections.spawn_boxed(served);
         } else {
             let warning = format!(
                 "too many connections: this port takes {connections_max}, a quarter of the open files of clients"
@@ -81,7 +87,12 @@ async fn accept(
     }
 }
 
-async fn serve_connection(stream: TcpStream, handshake: Option<Handshake>, routes: Router) {
+async fn serve_connection(
+    stream: TcpStream,
+    handshake: Option<Handshake>,
+    guard: PageGuard,
+    routes: Router,
+) {
     let address = stream.peer_addr();
     let connection: Option<Established> = match handshake {
         Some(handshake) => handshake(stream).await,
@@ -111,7 +122,14 @@ async fn serve_connection(stream: TcpStream, handshake: Option<Handshake>, route
     let service = service_fn(|mut request: hyper::Request<_>| {
         request.extensions_mut().extend(extensions.clone());
         requested.notify_one();
-        routes.call(request)
+        let checked = guard.check(request.method().as_str(), |it| request.headers().get(it));
+        let called = checked.map(|()| routes.call(request));
+        async move {
+            match called {
+                Ok(response) => response.await,
+                Err(page) => Ok((StatusCode::FORBIDDEN, page.to_string()).into_response()),
+            }
+        }
     });
     let served = builder.serve_connection(TokioIo::new(connection), service);
     // hyper has no timeout for a client that stops before its protocol is known.
@@ -134,7 +152,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let routes = Router::new().route("/", get(|| async { "hello" }));
-        task::spawn_in_test(accept(listener, None, routes, connections_max));
+        let accepting = accept(listener, None, Hosts::Local, routes, connections_max);
+        task::spawn_in_test(accepting);
         address
     }
 

@@ -8,6 +8,7 @@
 //! | `memory`, `disk`, `descriptors` | the limits on these resources, and the atomic replacement of files |
 //! | `task`, `backoff`, `log` | named tasks, pauses between attempts, and the queue for standard error |
 //! | `listen`, `signals`, `systemd` | listening ports, signals, and notifications to systemd |
+//! | `pages`, `secrets` | the guard of HTTP ports against web pages, and URLs without their tokens |
 //! | `metrics`, `exposition` | the endpoint `/metrics` |
 //! | `text`, `duration` | reading files that people edit, and durations |
 //!
@@ -51,11 +52,14 @@ pub mod memory;
 #[cfg(feature = "http")]
 pub mod metrics;
 pub mod outcome;
+pub mod pages;
 #[cfg(feature = "net")]
 #[doc(hidden)]
 pub mod ports;
 #[doc(hidden)]
 pub mod processes;
+#[doc(hidden)]
+pub mod secrets;
 #[cfg(feature = "net")]
 pub mod signals;
 pub mod spans;

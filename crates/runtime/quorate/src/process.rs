@@ -5,4 +5,5 @@
 pub use quorate_process::descriptors::{open as open_files, raise_open_files_limit};
 pub use quorate_process::listen::bind;
 pub use quorate_process::memory::{disable_huge_pages, resident_bytes};
+pub use quorate_process::pages::{ForeignPage, Hosts, PageGuard};
 pub use quorate_process::systemd::notify_ready;

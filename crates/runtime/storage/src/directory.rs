@@ -138,7 +138,7 @@ impl Directory {
 
 fn lock_owner(dir: &Path) -> Result<File, OpenError> {
     let path = dir.join("owner");
-    let mut owner = File::options()
+    let mut owner = disk::private_file()
         .read(true)
         .write(true)
         .create(true)

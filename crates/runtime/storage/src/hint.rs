@@ -49,7 +49,7 @@ impl<const N: usize> HintFile<N> {
     ///
     /// If the file cannot be opened or created.
     pub fn open(path: &Path) -> io::Result<Self> {
-        let mut options = File::options();
+        let mut options = quorate_process::disk::private_file();
         options.read(true).write(true).create(true).truncate(false);
         let opened = options.open(path).and_then(|mut file| {
             file.read_to_end(&mut Vec::new())?;

@@ -87,7 +87,7 @@ impl Writer {
             Some((_, file)) => file,
             None => {
                 self.groups.insert(group);
-                let mut options = File::options();
+                let mut options = disk::private_file();
                 BufWriter::new(
                     options
                         .append(true)

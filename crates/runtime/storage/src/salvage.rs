@@ -250,7 +250,7 @@ pub(crate) fn complete(dir: &Path) -> io::Result<()> {
             let (entry, partial) = (entry?, damaged.join("partial"));
             io::copy(
                 &mut fs::File::open(entry.path())?,
-                &mut fs::File::create(&partial)?,
+                &mut disk::create_private_file(&partial)?,
             )?;
             fs::File::open(&partial)?.sync_all()?;
             disk::rename(&partial, &damaged.join(entry.file_name()))?;

@@ -238,7 +238,7 @@ impl Reserve {
     /// Only the blocks that the file occupies count, because a copy of the directory may have turned them into holes. A reserve
     /// that [`Faults`] has simulated never has any blocks.
     fn open(&mut self, dir: &Path, is_simulated: bool) {
-        let mut options = File::options();
+        let mut options = quorate_process::disk::private_file();
         let options = options.read(true).write(true).create(true).truncate(false);
         match options.open(dir.join("reserve")) {
             Ok(file) => {

@@ -69,7 +69,8 @@ async fn serve(listener: TcpListener) -> Infallible {
     let client = HttpClient::new(CALL_TIMEOUT);
     let service: MethodRouter<HttpClient> = post(answer).layer(DefaultBodyLimit::max(REQUEST_MAX));
     let routes = axum::Router::new().fallback_service(service.with_state(client));
-    quorate_process::http::serve(listener, None, routes).await
+    let hosts = quorate_process::pages::Hosts::Local;
+    quorate_process::http::serve(listener, None, hosts, routes).await
 }
 
 /// One of the calls that a request asks for.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
 use quorate_analysis::incident::Incident;
+use quorate_process::secrets::public_url;
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Batch, Limits};
 use serde::Deserialize;
@@ -129,13 +130,12 @@ impl Collector {
         path: &str,
         accepted: &str,
     ) -> Result<Result<Answer, String>, Error> {
-        let url = format!("{}{path}", self.base);
+        let (url, shown) = (format!("{}{path}", self.base), public_url(&self.base));
         let request = Request::builder().method(method).uri(&url);
         let request = request.header(header::ACCEPT, accepted).body(Bytes::new());
-        let request = request.map_err(|error| Error::Invalid(format!("{url}: {error}")))?;
+        let request = request.map_err(|error| Error::Invalid(format!("{shown}{path}: {error}")))?;
         let answer = self.http.send(request).await;
-        let answer =
-            answer.map_err(|error| Error::Unavailable(format!("{}: {error}", self.base)))?;
+        let answer = answer.map_err(|error| Error::Unavailable(format!("{shown}: {error}")))?;
         if answer.status == StatusCode::OK {
             return Ok(Ok(answer));
         }
@@ -148,19 +148,19 @@ impl Collector {
             StatusCode::CONFLICT => Err(Error::Unavailable(message)),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(Error::Denied(message)),
             status if status.is_client_error() => Err(Error::Invalid(message)),
-            _ => Err(Error::Unavailable(format!("{}: {message}", self.base))),
+            _ => Err(Error::Unavailable(format!("{shown}: {message}"))),
         }
     }
 
     fn unexpected(&self, what: impl std::fmt::Display) -> Error {
-        let base = &self.base;
+        let base = public_url(&self.base);
         Error::Unavailable(format!(
             "{base} does not answer as a collector does: {what}"
         ))
     }
 }
 
-/// An address without its user and password, which are not sent and must not appear in errors.
+/// An address without its user and password, which are not sent.
 fn without_user(address: &Uri) -> String {
     let user = address
         .authority()
@@ -187,7 +187,7 @@ pub async fn connect(
         }
         _ => None,
     };
-    let mut client = client.ok_or_else(|| Error::Address(without_user(address)))?;
+    let mut client = client.ok_or_else(|| Error::Address(public_url(&address.to_string())))?;
     if let Some(token) = &credentials.token {
         if address.scheme_str() == Some("http") {
             let (host, port) = (address.host().unwrap_or_default(), address.port_u16());

@@ -6,7 +6,7 @@ use crate::failures::Failures;
 use crate::{Shared, blocking};
 use parking_lot::Mutex;
 use quorate::protocol::storage::is_unreadable;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     loop {
         let own = Arc::clone(&shared);
         blocking(move || {
-            let mut options = File::options();
+            let mut options = quorate_process::disk::private_file();
             let file = options.write(true).create(true).truncate(false);
             let path = own.options.dir.join(FILE);
             let synced = file.open(&path).and_then(|file| {

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::http::Extensions;
 use quorate_access::CertificateNames;
 use quorate_process::http::{self, Connection, Handshake};
+use quorate_process::pages::Hosts;
 use quorate_tls::Tls;
 use tokio::net::TcpListener;
 
@@ -15,9 +16,10 @@ use tokio::net::TcpListener;
 pub fn serve_http(
     listener: TcpListener,
     tls: Option<Tls>,
+    hosts: Hosts,
     routes: Router,
 ) -> Pin<Box<dyn Future<Output = io::Result<()>> + Send>> {
-    let serving = http::serve(listener, tls.map(handshake), routes);
+    let serving = http::serve(listener, tls.map(handshake), hosts, routes);
     Box::pin(async { match serving.await {} })
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
+use quorate_process::pages::Hosts;
 use quorate_tls::Tls;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -25,6 +26,7 @@ const DELAY: Duration = Duration::from_millis(500);
 pub(crate) fn serve(
     port: &Port,
     tls: Option<&Tls>,
+    hosts: Hosts,
     reason: watch::Receiver<String>,
 ) -> io::Result<JoinSet<()>> {
     let why = move || format!("the collector is starting: {}", *reason.borrow());
@@ -42,7 +44,7 @@ pub(crate) fn serve(
         let (tls, routes) = (tls.cloned(), routes.clone());
         serving.spawn_boxed(async move {
             tokio::time::sleep(DELAY).await;
-            if let Err(error) = serve_http(listener, tls, routes).await {
+            if let Err(error) = serve_http(listener, tls, hosts, routes).await {
                 tracing::warn!(%error, "cannot answer health probes during the start");
             }
         });

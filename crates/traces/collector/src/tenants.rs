@@ -1,4 +1,5 @@
-//! The header `X-Scope-OrgID`. A collector has one store and does not separate tenants, so it reports or refuses a second one.
+//! The header `X-Scope-OrgID`. A collector has one store and does not separate tenants, so it answers only for a
+//! configured one.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,11 +16,9 @@ use crate::pipeline::Pipeline;
 /// The limit of Tempo and Mimir for the id of a tenant.
 const ID_BYTES_MAX: usize = 150;
 
-/// The tenants that requests have named since the start.
+/// The configured tenant.
 pub struct Tenants {
-    /// The configured tenant, or else the first that a request has named.
-    first: OnceLock<Box<[u8]>>,
-    refuses_others: bool,
+    only: Option<String>,
     warning: OnceLock<String>,
 }
 
@@ -34,37 +33,43 @@ impl Tenants {
             )));
         }
         Ok(Tenants {
-            first: only.map_or_else(OnceLock::new, |id| OnceLock::from(Box::from(id.as_bytes()))),
-            refuses_others: only.is_some(),
+            only: only.map(str::to_owned),
             warning: OnceLock::new(),
         })
     }
 
-    /// Records the tenant of a request, and returns whether the request is served.
+    /// Returns whether spans that name `tenant` are accepted, and records a refusal. Without a configured tenant all are.
     pub(crate) fn serves(&self, tenant: &[u8]) -> bool {
-        if tenant.is_empty() {
+        let Some(only) = &self.only else {
             return true;
-        }
-        let first = self.first.get_or_init(|| tenant.into());
-        if **first == *tenant {
+        };
+        if tenant.is_empty() || only.as_bytes() == tenant {
             return true;
         }
         self.warning.get_or_init(|| {
-            let [first, other] = [first, tenant].map(|id| id[..id.len().min(ID_BYTES_MAX)].escape_ascii());
-            let warning = match self.refuses_others {
-                true => format!("requests with the X-Scope-OrgID \"{other}\" were refused, because tenant.id is \"{first}\""),
-                false => format!(
-                    "requests name different tenants in X-Scope-OrgID (\"{first}\" and \"{other}\"), and each can read the \
-                     traces of the other: run one collector for each tenant, and set tenant.id to refuse the others"
-                ),
-            };
+            let other = tenant[..tenant.len().min(ID_BYTES_MAX)].escape_ascii();
+            let warning = format!(
+                "requests with the X-Scope-OrgID \"{other}\" were refused, because tenant.id is \"{only}\""
+            );
             tracing::warn!("{warning}");
             warning
         });
-        !self.refuses_others
+        false
     }
 
-    /// Set once a request has named a second tenant.
+    /// The reason why a query that names `tenant` is refused, if it is.
+    fn objection(&self, tenant: &[u8]) -> Option<&'static str> {
+        if self.only.is_none() && !tenant.is_empty() {
+            return Some(
+                "this collector does not separate tenants, so a query may have X-Scope-OrgID only if tenant.id is set",
+            );
+        }
+        let reason =
+            "this collector stores the traces of another tenant than that in X-Scope-OrgID";
+        (!self.serves(tenant)).then_some(reason)
+    }
+
+    /// Set once a request has named another tenant than the configured one.
     pub(crate) fn warning(&self) -> Option<String> {
         self.warning.get().cloned()
     }
@@ -76,21 +81,21 @@ pub(crate) async fn check_query(
     request: Request,
     next: Next,
 ) -> Response {
-    const REASON: &str =
-        "this collector stores the traces of another tenant than that in X-Scope-OrgID";
     let headers = request.headers();
-    if (headers.get_all(TENANT).iter()).all(|tenant| pipeline.tenants.serves(tenant.as_bytes())) {
+    let objection = (headers.get_all(TENANT).iter())
+        .find_map(|tenant| pipeline.tenants.objection(tenant.as_bytes()));
+    let Some(reason) = objection else {
         return next.run(request).await;
-    }
+    };
     let content_type = headers.get(CONTENT_TYPE);
     if content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
         // The status is PERMISSION_DENIED.
         return [
             ("content-type", "application/grpc"),
             ("grpc-status", "7"),
-            ("grpc-message", REASON),
+            ("grpc-message", reason),
         ]
         .into_response();
     }
-    (StatusCode::FORBIDDEN, REASON).into_response()
+    (StatusCode::FORBIDDEN, reason).into_response()
 }

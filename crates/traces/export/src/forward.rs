@@ -112,13 +112,9 @@ pub struct Config {
 }
 
 impl Config {
-    /// The endpoint for messages, without a user and a password.
+    /// The endpoint for messages, without the parts that may hold a token.
     fn public_endpoint(&self) -> String {
-        let Some((before, after)) = self.endpoint.rsplit_once('@') else {
-            return self.endpoint.clone();
-        };
-        let scheme = &before[..before.find("://").map_or(0, |at| at + 3)];
-        format!("{scheme}***@{after}")
+        quorate_process::secrets::public_url(&self.endpoint)
     }
 
     /// Sends to `endpoint`, with the defaults.
@@ -155,7 +151,7 @@ pub enum ForwardError {
     /// The configuration's endpoint cannot be used.
     #[error("the endpoint {endpoint:?} cannot be forwarded to: {problem}")]
     Endpoint {
-        /// The configured endpoint.
+        /// The scheme, host and port of the configured endpoint.
         endpoint: String,
         /// The reason why the endpoint cannot be used.
         problem: String,

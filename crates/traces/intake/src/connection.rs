@@ -15,6 +15,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulConnection;
 use quorate_access::CertificateNames;
+use quorate_process::pages::PageGuard;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -46,6 +47,7 @@ const PREFACE_PAUSE: Duration = Duration::from_millis(10);
 /// Serves a connection until it ends, or until its requests have ended after `stop` changed.
 pub(crate) async fn serve<S: Sink>(
     stream: TcpStream,
+    guard: PageGuard,
     shared: Arc<Shared<S>>,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -61,7 +63,7 @@ pub(crate) async fn serve<S: Sink>(
             _ = stop.changed() => return,
         };
         if let Ok(Ok(is_http2)) = is_http2 {
-            talk(stream, is_http2, client, shared, stop).await;
+            talk(stream, is_http2, client, guard, shared, stop).await;
         }
         return;
     };
@@ -75,7 +77,7 @@ pub(crate) async fn serve<S: Sink>(
         if let (Some(_), Some([own, ..])) = (&shared.access, session.peer_certificates()) {
             client.insert(CertificateNames::of(own));
         }
-        talk(stream, is_http2, client, shared, stop).await;
+        talk(stream, is_http2, client, guard, shared, stop).await;
     }
 }
 
@@ -83,6 +85,7 @@ async fn talk<S: Sink>(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     is_http2: bool,
     client: Extensions,
+    guard: PageGuard,
     shared: Arc<Shared<S>>,
     stop: watch::Receiver<bool>,
 ) {
@@ -93,7 +96,7 @@ async fn talk<S: Sink>(
         move |mut request: Request<Incoming>| {
             request.extensions_mut().extend(client.clone());
             let (shared, stop) = (shared.clone(), stop.clone());
-            async move { Ok::<_, Infallible>(respond(&shared, request, stop).await) }
+            async move { Ok::<_, Infallible>(respond(&shared, guard, request, stop).await) }
         }
     });
     let ended = if is_http2 {
@@ -124,16 +127,17 @@ async fn drive<C: GracefulConnection>(
 
 async fn respond<S: Sink>(
     shared: &Shared<S>,
+    guard: PageGuard,
     request: Request<Incoming>,
     stop: watch::Receiver<bool>,
 ) -> Response<Reply> {
     if request.version() == Version::HTTP_2 {
-        return answer(shared, request, stop).await;
+        return answer(shared, guard, request, stop).await;
     }
     let deadline = Instant::now() + shared.options.limits.body_timeout;
     let (head, body) = request.into_parts();
     let mut upload = Upload::new(&head.headers, body);
-    let response = answer(shared, Request::from_parts(head, &mut upload), stop).await;
+    let response = answer(shared, guard, Request::from_parts(head, &mut upload), stop).await;
     // The answer does not wait for a slow upload beyond the deadline.
     let _ = timeout_at(deadline, upload.discard()).await;
     response
@@ -141,6 +145,7 @@ async fn respond<S: Sink>(
 
 async fn answer<S, B>(
     shared: &Shared<S>,
+    guard: PageGuard,
     request: Request<B>,
     stop: watch::Receiver<bool>,
 ) -> Response<Reply>
@@ -148,6 +153,13 @@ where
     S: Sink,
     B: Body<Data = Bytes> + Unpin,
 {
+    let (method, headers) = (request.method(), request.headers());
+    let cors = shared.options.cors.as_ref();
+    if let Err(page) = guard.check(method.as_str(), |name| headers.get(name))
+        && !cors.is_some_and(|cors| cors.includes(headers))
+    {
+        return otlp_http::refuse_page(shared, request.uri().path(), page);
+    }
     if grpc::is_grpc(request.headers()) {
         grpc::respond(shared, request, stop).await
     } else {

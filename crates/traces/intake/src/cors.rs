@@ -103,6 +103,14 @@ impl Cors {
         Some(response)
     }
 
+    /// Whether a request comes from a page of an allowed origin.
+    pub(crate) fn includes(&self, request: &HeaderMap) -> bool {
+        request.get(ORIGIN).is_some_and(|origin| {
+            let text = origin.to_str().unwrap_or_default();
+            self.origins.iter().any(|pattern| pattern.matches(text))
+        })
+    }
+
     /// Adds what lets a browser show the answer to the page; says whether the page may see it.
     pub(crate) fn allow(&self, request: &HeaderMap, response: &mut HeaderMap) -> bool {
         // The answer differs by origin, which caches must know.
@@ -110,8 +118,7 @@ impl Cors {
         let Some(origin) = request.get(ORIGIN) else {
             return false;
         };
-        let text = origin.to_str().unwrap_or_default();
-        let allowed = self.origins.iter().any(|pattern| pattern.matches(text));
+        let allowed = self.includes(request);
         if allowed {
             response.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
             // `sendBeacon`, by which SDKs send when a page closes, always has credentials with it. Nothing here

@@ -7,6 +7,7 @@ use http::header::{
 use http::{HeaderMap, HeaderValue, Method, Request, Response};
 use http_body::Body;
 use prost::Message;
+use quorate_process::pages::ForeignPage;
 
 use crate::body::Reply;
 use crate::compression::{Encoding, SUPPORTED};
@@ -119,6 +120,19 @@ where
         cors.allow(&head.headers, response.headers_mut());
     }
     response
+}
+
+/// Answers a request that a page from another site may have sent.
+pub(crate) fn refuse_page<S: Sink>(
+    shared: &Shared<S>,
+    path: &str,
+    page: ForeignPage,
+) -> Response<Reply> {
+    let problem = Problem::Page(page);
+    if trimmed(path) == TRACES {
+        shared.note_refusal(None, &problem);
+    }
+    failure(&problem, Format::Json)
 }
 
 /// The path without further slashes before and after it, which come from an endpoint that is configured with one at its

@@ -50,6 +50,8 @@ pub(crate) enum Problem {
     Denied(quorate_access::Denied),
     #[error("this collector stores the traces of another tenant than that in X-Scope-OrgID")]
     Tenant,
+    #[error("{0}; intake.cors_origins lists the pages that may send spans")]
+    Page(quorate_process::pages::ForeignPage),
     /// The request was for a destination, which refused it or did not answer.
     #[error("{message}")]
     Relayed {
@@ -89,7 +91,7 @@ impl Problem {
             }
             Problem::Path(_) => Code::Unimplemented,
             Problem::Denied(denied) => denied.code(),
-            Problem::Tenant => Code::PermissionDenied,
+            Problem::Tenant | Problem::Page(_) => Code::PermissionDenied,
             Problem::Relayed { code, .. } => *code,
             Problem::Unavailable { .. } => Code::Unavailable,
         }
@@ -106,7 +108,7 @@ impl Problem {
             Problem::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
             Problem::Path(_) => StatusCode::NOT_FOUND,
             Problem::Denied(denied) => denied.http_status(),
-            Problem::Tenant => StatusCode::FORBIDDEN,
+            Problem::Tenant | Problem::Page(_) => StatusCode::FORBIDDEN,
             Problem::Relayed { status, .. } => *status,
             Problem::Busy { .. } => StatusCode::TOO_MANY_REQUESTS,
             // Not 408, which OTLP clients take for final.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_access::Access;
 use quorate_process::connections::{HTTP_BUSY, Listener};
 use quorate_process::descriptors::Callers;
+use quorate_process::pages::{Hosts, PageGuard};
 use quorate_tls::Tls;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -28,6 +29,8 @@ pub struct Options {
     pub cors: Option<Cors>,
     /// TLS that clients must use; `None` for plain text.
     pub tls: Option<Tls>,
+    /// The names under which a port on loopback answers, unless it has TLS or access rules.
+    pub hosts: Hosts,
     /// The counters to update.
     pub stats: Arc<Stats>,
 }
@@ -81,6 +84,9 @@ impl<S: Sink> Intake<S> {
     pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
         let tls = self.shared.options.tls.as_ref();
         let refusal = tls.map_or(HTTP_BUSY, |_| &quorate_tls::BUSY);
+        let is_protected = tls.is_some() || self.shared.access.is_some();
+        let hosts = self.shared.options.hosts.or_any_if(is_protected);
+        let guard = PageGuard::of_listener(listener.local_addr(), hosts);
         let mut listener = Listener::new(listener, Callers::Clients, refusal);
         let (stop, stopped) = watch::channel(false);
         let mut connections = JoinSet::new();
@@ -96,7 +102,7 @@ impl<S: Sink> Intake<S> {
                 let stats = shared.options.stats.clone();
                 stats.connections.fetch_add(1, Ordering::Relaxed);
                 let _open = Counted::new(&stats.open_connections);
-                connection::serve(stream, shared, stopped).await;
+                connection::serve(stream, guard, shared, stopped).await;
                 drop(permit);
             });
         }

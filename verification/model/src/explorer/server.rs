@@ -12,6 +12,7 @@ use super::menu::{Group, Section, sections};
 use super::{Explorable, Heading, Route, Settle, View};
 use crate::text::{line, panic_text};
 use crate::{Counterexample, Expectation};
+use quorate_process::pages::{Hosts, PageGuard};
 use serde::Serialize;
 use std::io::{self, Cursor, Read, Write};
 use std::net::TcpListener;
@@ -74,6 +75,7 @@ pub(super) fn serve(
         }
     }
     number_equal_titles(&mut configurations);
+    let guard = PageGuard::new(listener.local_addr()?, Hosts::Local);
     let server = Server::from_listener(listener, None).map_err(io::Error::other)?;
     let mut explorer = Explorer {
         name,
@@ -88,7 +90,7 @@ pub(super) fn serve(
         let request = server.recv_timeout(IDLE_INTERVAL)?;
         // The interval is exceeded if the process was suspended, and pages could not poll in that time.
         explorer.end_abandoned_searches(waiting_since.elapsed().min(IDLE_INTERVAL));
-        let Some(mut request) = request else {
+        let Some(mut request) = request.and_then(|request| admitted(guard, request)) else {
             continue;
         };
         if (request.method(), path(&request)) == (&Method::Post, "/pause") {
@@ -320,6 +322,21 @@ fn promises(configuration: &Explorable, property: &str) -> bool {
     promises.any(|name| line(name) == property)
 }
 
+/// Returns `request`, unless a page from another site may have sent it. It is then refused.
+pub(crate) fn admitted(guard: PageGuard, request: Request) -> Option<Request> {
+    let headers = request.headers();
+    let checked = guard.check(request.method().as_str(), |name| {
+        let header = headers.iter().find(|header| header.field.equiv(name));
+        header.map(|header| header.value.as_str())
+    });
+    let Err(page) = checked else {
+        return Some(request);
+    };
+    let refusal = Response::from_string(page.to_string());
+    answer(request, refusal.with_status_code(403));
+    None
+}
+
 /// The request's address without its query, which browsers inside editors add.
 pub(crate) fn path(request: &Request) -> &str {
     let url = request.url();
@@ -336,7 +353,7 @@ pub(crate) fn answer(request: Request, response: Answer) {
     let _ = printed.and_then(|()| writer.flush());
 }
 
-fn not_found() -> Answer {
+pub(crate) fn not_found() -> Answer {
     Response::from_string("not found").with_status_code(404)
 }
 

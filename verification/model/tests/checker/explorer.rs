@@ -2,6 +2,7 @@
 
 mod automatic;
 mod bounds;
+mod pages;
 mod plain;
 mod searches;
 mod table;

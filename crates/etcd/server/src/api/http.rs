@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use quorate::node::http_timeout;
+use quorate::process::PageGuard;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -49,7 +50,7 @@ async fn variables(State(server): State<Server>) -> impl IntoResponse {
 }
 
 /// Applies `--host-whitelist`, which keeps pages from reaching a port without TLS through a name of their own, `--cors`,
-/// and the header `Grpc-Timeout`.
+/// and the header `Grpc-Timeout`. Without a whitelist, a port on loopback refuses the names that a web site can have.
 async fn guard(State(server): State<Server>, request: Request, next: Next) -> Response {
     let allows = |list: &[String], name: &str| list.iter().any(|it| it == "*" || it == name);
     let (config, headers) = (&server.config, request.headers());
@@ -80,6 +81,15 @@ async fn guard(State(server): State<Server>, request: Request, next: Next) -> Re
     // A browser sends a simple POST without asking first, and would only hide the answer from the page.
     if is_from_page && origin.is_none() && request.method() == Method::POST {
         return (StatusCode::FORBIDDEN, "the origin is not in --cors\n").into_response();
+    }
+    if !is_secure
+        && config.hosts.is_empty()
+        && origin.is_none()
+        && let Some(pages) = request.extensions().get::<PageGuard>()
+        && let Err(page) = pages.check(request.method().as_str(), |name| headers.get(name))
+    {
+        let why = format!("{page}. See --host-whitelist and --cors\n");
+        return (StatusCode::FORBIDDEN, why).into_response();
     }
     let mut response = match http_timeout(headers) {
         _ if request.method() == Method::OPTIONS => StatusCode::OK.into_response(),

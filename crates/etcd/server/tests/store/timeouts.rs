@@ -223,9 +223,11 @@ fn the_client_port_of_the_library_reports_timeouts_of_plain_http_and_pings_rarel
             listener,
             None,
             true,
-            true,
+            Some(quorate::process::Hosts::Local),
             pending(),
         ));
+        let from_page = Client(1, "").send("POST", "/now", "origin: null\r\n", json!({}));
+        assert_eq!(from_page.await.0, 403);
         for (path, expected) in [("/now", 200), ("/never", 504), ("/unknown", 404)] {
             let sent = Client(1, "").send("POST", path, "grpc-timeout: 1S\r\n", json!({}));
             assert_eq!(sent.await.0, expected, "{path}");

@@ -2,6 +2,7 @@
 
 use super::Tls;
 use crate::spans::{self, rpc::Traced};
+use quorate_process::pages::{Hosts, PageGuard};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -39,10 +40,10 @@ pub async fn serve_clients_by(
     tls: Option<Tls>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
-    serve_clients_with(services, listener, tls, true, false, stop).await
+    serve_clients_with(services, listener, tls, true, None, stop).await
 }
 
-/// [`serve_clients_by`], also over HTTP/1.1 if `accepts_http1` is set. Clear `has_http_routes` only if all routes are gRPC methods,
+/// [`serve_clients_by`], also over HTTP/1.1 under the names in `http1`, if it is set. Clear `has_http_routes` only if all routes are gRPC methods,
 /// because a plain HTTP request then gets status 200 after its [`http_timeout`].
 ///
 /// # Errors
@@ -53,13 +54,17 @@ pub async fn serve_clients_with(
     listener: TcpListener,
     tls: Option<Tls>,
     has_http_routes: bool,
-    accepts_http1: bool,
+    http1: Option<Hosts>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
+    let accepts_http1 = http1.is_some();
+    // A browser speaks HTTP/2 only over TLS, where the certificate rules out other names.
+    let hosts = http1.unwrap_or(Hosts::Any).or_any_if(tls.is_some());
+    let guard = PageGuard::of_listener(listener.local_addr(), hosts);
     // The second router costs each call several allocations, which a port for gRPC clients is spared.
     let services = if has_http_routes || accepts_http1 {
         let outer = Routes::default().into_axum_router();
-        Routes::from(outer.fallback_service(HttpTimeouts(services.prepare())))
+        Routes::from(outer.fallback_service(PlainHttp(services.prepare(), guard)))
     } else {
         services
     };
@@ -103,11 +108,11 @@ pub fn http_timeout(headers: &HeaderMap) -> Option<Duration> {
     Some(time.saturating_sub(margin))
 }
 
-/// Answers with status 504 after a request's [`http_timeout`].
+/// Answers with status 403 to the pages of other sites, and with 504 after a request's [`http_timeout`].
 #[derive(Clone)]
-struct HttpTimeouts(Routes);
+struct PlainHttp(Routes, PageGuard);
 
-impl<B> Service<Request<B>> for HttpTimeouts
+impl<B> Service<Request<B>> for PlainHttp
 where
     B: tonic::codegen::Body<Data = Bytes, Error: Into<StdError>> + Send + 'static,
 {
@@ -120,7 +125,13 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let Some(time) = http_timeout(request.headers()) else {
+        let (method, headers) = (request.method().as_str(), request.headers());
+        if let Err(page) = self.1.check(method, |name| headers.get(name)) {
+            let mut response = Response::new(Body::new(page.to_string()));
+            *response.status_mut() = StatusCode::FORBIDDEN;
+            return Box::pin(async { Ok(response) });
+        }
+        let Some(time) = http_timeout(headers) else {
             return Box::pin(self.0.call(request));
         };
         let response = timeout(time, self.0.call(request));

@@ -401,7 +401,7 @@ fn ids<'a>(members: impl Iterator<Item = &'a crate::NodeId>) -> String {
 fn create(options: &NodeOptions) -> io::Result<()> {
     let dir = &options.data;
     disk::create_private_dir(dir)?;
-    let temporary = File::options()
+    let temporary = disk::private_file()
         .write(true)
         .create(true)
         .truncate(false)
@@ -430,7 +430,7 @@ pub(super) fn write(dir: &Path, identity: &Identity) -> io::Result<()> {
 }
 
 fn temporary(dir: &Path) -> io::Result<File> {
-    File::create(dir.join(FILE).with_extension("new"))
+    disk::create_private_file(&dir.join(FILE).with_extension("new"))
 }
 
 /// Writes the recorded identity again, in the format that the directory needs now.

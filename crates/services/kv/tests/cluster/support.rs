@@ -96,7 +96,7 @@ impl Cluster {
                 async move {
                     let stopped = async { drop(stopped.await) };
                     // A member without HTTP routes serves its clients in this way.
-                    let served = serve_clients_with(services, client, None, false, false, stopped);
+                    let served = serve_clients_with(services, client, None, false, None, stopped);
                     served.await.unwrap();
                 }
             });

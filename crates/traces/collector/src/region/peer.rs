@@ -13,6 +13,7 @@ use quorate_trace_client::connect;
 use super::call::{Call, Difference, PATH, Reply, Request, decode, encode};
 use super::{Region, RegionPeer};
 use crate::pipeline::Pipeline;
+use quorate_process::secrets::public_url;
 
 /// The most characters of another region's error that are passed on.
 const PROBLEM_CHARACTERS_MAX: usize = 300;
@@ -55,7 +56,7 @@ impl Peer {
         let (reply, endpoint) = match exchange.await {
             Ok((reply, client)) => (Ok(reply), (at, Some(client))),
             Err(problem) => (
-                Err(format!("{url}: {problem}")),
+                Err(format!("{}: {problem}", public_url(url))),
                 ((at + 1) % self.settings.endpoints.len(), None),
             ),
         };

@@ -134,6 +134,7 @@ impl RegionPeer {
         for endpoint in &self.endpoints {
             let uri = endpoint.parse::<Uri>().ok();
             let uri = uri.filter(|uri| uri.host().is_some() && uri.query().is_none());
+            let shown = quorate_process::secrets::public_url(endpoint);
             match uri.as_ref().and_then(Uri::scheme_str) {
                 _ if endpoint.contains('@') => {
                     return Err(
@@ -143,16 +144,16 @@ impl RegionPeer {
                 Some("http") if self.ca.is_none() => {}
                 Some("https") if self.ca.is_some() => {}
                 Some("http") => {
-                    return Err(format!("{endpoint} is plain text, but the peer has a ca"));
+                    return Err(format!("{shown} is plain text, but the peer has a ca"));
                 }
                 Some("https") => {
                     return Err(format!(
-                        "{endpoint} needs the key ca in the configuration file"
+                        "{shown} needs the key ca in the configuration file"
                     ));
                 }
                 _ => {
                     return Err(format!(
-                        "{endpoint} is not the URL of a query port, such as http://host:16686"
+                        "the endpoint at {shown} is not the URL of a query port, such as http://host:16686"
                     ));
                 }
             }

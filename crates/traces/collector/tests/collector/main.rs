@@ -11,11 +11,13 @@ mod internals;
 mod large;
 mod masking;
 mod open;
+mod pages;
 mod ports;
 mod relay;
 mod reported;
 mod retention;
 mod sampled;
+mod secrets;
 mod support;
 mod tenants;
 

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_collector::{Settings, serve_http};
 use quorate_export::forward::{Config, Protocol, Relay};
+use quorate_process::pages::Hosts;
 use tokio::net::TcpListener;
 
 use crate::support::{Running, start, trace, until};
@@ -54,7 +55,12 @@ async fn backend() -> (SocketAddr, Received) {
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    task::spawn_in_test(serve_http(listener, None, Router::new().fallback(answer)));
+    task::spawn_in_test(serve_http(
+        listener,
+        None,
+        Hosts::Local,
+        Router::new().fallback(answer),
+    ));
     (address, received)
 }
 
@@ -203,7 +209,12 @@ async fn destinations_that_refuse_everything_are_findings() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, dir) = (listener.local_addr().unwrap(), tempfile::tempdir().unwrap());
         let refuse = move |_: Bytes| std::future::ready(status);
-        task::spawn_in_test(serve_http(listener, None, Router::new().fallback(refuse)));
+        task::spawn_in_test(serve_http(
+            listener,
+            None,
+            Hosts::Local,
+            Router::new().fallback(refuse),
+        ));
         let forward = format!("\n[forward]\nendpoint = \"http://{address}\"\nprotocol = \"http\"");
         let collector = start(dir.path(), &(relaying_to(address) + &forward)).await;
         let has = |text| collector.get("/api/quorate/findings").1.contains(text);
@@ -267,7 +278,12 @@ async fn an_endpoint_without_the_path_of_its_signal_is_named() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, dir) = (listener.local_addr().unwrap(), tempfile::tempdir().unwrap());
     let refuse = |_: Bytes| std::future::ready(StatusCode::NOT_FOUND);
-    task::spawn_in_test(serve_http(listener, None, Router::new().fallback(refuse)));
+    task::spawn_in_test(serve_http(
+        listener,
+        None,
+        Hosts::Local,
+        Router::new().fallback(refuse),
+    ));
     let keys = format!("endpoint = 'http://{address}/otlp'\nprotocol = 'http'");
     let sections = format!("[relay.logs]\n{keys}\n[forward]\n{keys}");
     let collector = start(dir.path(), &sections).await;

@@ -16,12 +16,22 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Tra
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_collector::{Collector, Settings, serve_http};
+use quorate_process::pages::Hosts;
 use quorate_process::task;
 use regex::bytes::Regex;
 use tokio::net::TcpListener;
 
 /// Starts a collector whose traces are complete after a moment, with these sections in its configuration.
 pub(crate) async fn start(data: &Path, sections: &str) -> Running {
+    start_with(data, sections, |_| ()).await
+}
+
+/// Like [`start`], after a change of the settings.
+pub(crate) async fn start_with(
+    data: &Path,
+    sections: &str,
+    change: impl FnOnce(&mut Settings),
+) -> Running {
     let config = format!(
         "[listen]\ngrpc = \"127.0.0.1:0\"\nhttp = \"127.0.0.1:0\"\nquery = \"127.0.0.1:0\"\n\
          [assembly]\nquiet = \"100ms\"\n{sections}"
@@ -30,6 +40,7 @@ pub(crate) async fn start(data: &Path, sections: &str) -> Running {
     fs::write(&file, config).unwrap();
     let mut settings = Settings::read(file.path()).unwrap();
     settings.data.dir = data.to_owned();
+    change(&mut settings);
     let agent = ureq::Agent::config_builder()
         .proxy(None)
         .http_status_as_error(false)
@@ -151,7 +162,7 @@ pub(crate) async fn backend() -> (SocketAddr, Arc<Mutex<Vec<u8>>>) {
     let (address, received) = (listener.local_addr().unwrap(), Arc::clone(&exported));
     let take = move |body: Bytes| async move { received.lock().extend_from_slice(&body) };
     let routes = Router::new().route("/v1/traces", post(take));
-    task::spawn_in_test(serve_http(listener, None, routes));
+    task::spawn_in_test(serve_http(listener, None, Hosts::Local, routes));
     (address, exported)
 }
 

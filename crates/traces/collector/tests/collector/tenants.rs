@@ -1,4 +1,4 @@
-//! The header `X-Scope-OrgID`: a second tenant is reported, or refused.
+//! The header `X-Scope-OrgID`: only a configured tenant may query.
 
 use crate::support::{Running, request, start, trace};
 
@@ -28,18 +28,12 @@ fn is_reported(collector: &Running) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_tenant_is_served_and_reported() {
+async fn a_query_that_names_a_tenant_needs_a_configured_one() {
     let dir = tempfile::tempdir().unwrap();
     let collector = start(dir.path(), "").await;
-    assert_eq!(statuses(&collector, "a"), [200, 200]);
-    collector.send(vec![trace(2, 0)]).await;
-    assert!(!is_reported(&collector));
-    assert_eq!(statuses(&collector, "b"), [200, 200]);
-    assert!(is_reported(&collector));
-    let findings = collector.get("/api/quorate/findings").1;
-    let released_form = r#"[{"kind":"tenants","level":"warning","text":"#;
-    assert!(findings.starts_with(released_form), "{findings}");
-    assert_eq!(collector.get("/readyz").0, 200);
+    assert_eq!(statuses(&collector, "a"), [200, 403]);
+    assert_eq!(statuses(&collector, "b"), [200, 403]);
+    assert_eq!(collector.get("/tempo/api/search").0, 200);
     collector.collector.stop().await.unwrap();
 }
 
@@ -47,7 +41,13 @@ async fn a_second_tenant_is_served_and_reported() {
 async fn a_configured_tenant_refuses_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let collector = start(dir.path(), "[tenant]\nid = \"a\"").await;
+    assert!(!is_reported(&collector));
     assert_eq!(statuses(&collector, "b"), [403, 403]);
+    assert!(is_reported(&collector));
+    let findings = collector.get("/api/quorate/findings").1;
+    let released_form = r#"[{"kind":"tenants","level":"warning","text":"#;
+    assert!(findings.starts_with(released_form), "{findings}");
+    assert_eq!(collector.get("/readyz").0, 200);
     assert_eq!(statuses(&collector, "a|b"), [403, 403]);
     assert_eq!(collector.metric("quorate_open_spans"), 0);
     assert_eq!(statuses(&collector, "a"), [200, 200]);

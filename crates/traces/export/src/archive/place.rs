@@ -48,7 +48,7 @@ pub(super) fn check(url: &str) -> Result<(), ArchiveError> {
 
 fn unusable(url: &str, problem: String) -> ArchiveError {
     ArchiveError::Place {
-        url: url.to_owned(),
+        url: quorate_process::secrets::public_url(url),
         problem,
     }
 }

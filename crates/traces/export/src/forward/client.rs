@@ -4,6 +4,7 @@
 //! answer ends in trailers with the status ("gRPC over HTTP2" in the gRPC repository's `doc`). So one
 //! client serves both, bodies are compressed in the same place, and nothing is decoded or copied.
 
+use quorate_process::secrets::quotable_secrets;
 use quorate_process::task;
 use std::error::Error;
 use std::io::{self, Write};
@@ -115,7 +116,24 @@ impl Client {
         };
         head.headers
             .extend(body.trailers().cloned().unwrap_or_default());
-        Ok(Response::from_parts(head, body.to_bytes()))
+        let body = self.without_secrets(head.status, body.to_bytes());
+        Ok(Response::from_parts(head, body))
+    }
+
+    /// Overwrites the endpoint's path and query in an error page. The length stays, so that protobuf can still be decoded.
+    fn without_secrets(&self, status: StatusCode, body: Bytes) -> Bytes {
+        if status.is_success() || self.protocol == Protocol::Grpc {
+            return body;
+        }
+        let (url, mut body) = (self.uri.to_string(), body.to_vec());
+        for secret in quotable_secrets(&url).map(str::as_bytes) {
+            for at in 0..body.len() {
+                if body[at..].starts_with(secret) {
+                    body[at..at + secret.len()].fill(b'*');
+                }
+            }
+        }
+        body.into()
     }
 
     async fn request(&self, message: Bytes) -> io::Result<Request<Full<Bytes>>> {
@@ -152,7 +170,8 @@ impl Client {
         };
         let trailers = body.trailers().cloned();
         let response = Response::from_parts(head, ());
-        answer(self.protocol, &response, trailers, body.to_bytes()).map_err(|mut failure| {
+        let body = self.without_secrets(response.status(), body.to_bytes());
+        answer(self.protocol, &response, trailers, body).map_err(|mut failure| {
             failure.reason += &self.advice(response.status());
             failure
         })
@@ -244,11 +263,19 @@ fn uri(config: &Config, paths: Paths) -> Result<Uri, ForwardError> {
         Some("http" | "https") => {}
         _ => return Err(problem("it must begin with http:// or https://".to_owned())),
     }
+    if uri.authority().is_some_and(|it| it.as_str().contains('@')) {
+        let why = "a user and a password are not sent; set the header `authorization` instead";
+        return Err(problem(why.to_owned()));
+    }
     let path = match (config.protocol, uri.path()) {
         (Protocol::Grpc, _) => paths.grpc,
         (Protocol::Http, "" | "/") => paths.http,
         (Protocol::Http, _) => return Ok(uri),
     };
+    if uri.query().is_some() {
+        let why = "a query is sent only over HTTP, and only after a path such as";
+        return Err(problem(format!("{why} {}", paths.http)));
+    }
     let mut parts = uri.into_parts();
     parts.path_and_query = Some(http::uri::PathAndQuery::from_static(path));
     Uri::from_parts(parts).map_err(|error| problem(error.to_string()))

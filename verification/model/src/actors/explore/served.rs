@@ -9,7 +9,7 @@
 use crate::Expectation;
 use crate::search::actors::QuorateProtocol;
 use crate::system::properties::{self, Judge};
-use stateright::{Model, Path, Property};
+use stateright::{Model, Property};
 use std::fmt::{self, Debug};
 use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -57,6 +57,14 @@ impl Served {
             initial: OnceLock::new(),
             discovered: Mutex::default(),
         }
+    }
+
+    /// The sequence diagram of `steps`, which lead to `last`.
+    pub(super) fn diagram(&self, steps: &[(Visited, Action)], last: &Visited) -> Option<String> {
+        let steps = steps.iter().map(|(at, by)| (at, Some(by.clone())));
+        let steps = steps.chain([(last, None)]);
+        let steps = steps.map(|(Visited(link), by)| (link.state.clone(), by));
+        self.model.draw(steps.collect())
     }
 
     /// Calls code of the protocol, and records if it panics.
@@ -121,12 +129,6 @@ impl Model for Served {
 
     fn format_step(&self, Visited(link): &Visited, action: Action) -> Option<String> {
         self.model.format_step(&link.state, action)
-    }
-
-    fn as_svg(&self, path: Path<Visited, Action>) -> Option<String> {
-        let steps = path.into_vec().into_iter();
-        let steps = steps.map(|(Visited(link), action)| (link.state.clone(), action));
-        self.model.draw(steps.collect())
     }
 }
 

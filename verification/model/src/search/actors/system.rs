@@ -4,7 +4,7 @@ use super::model::{Actors, ActorsAction, ActorsState, Snapshot, Stepper};
 use super::step::Step;
 use super::{ActorNetwork, view};
 use crate::system::properties::Judge;
-use crate::{Action, Node, Protocol, State, System};
+use crate::{Action, Node, Protocol, State, System, escape};
 use quorate_actors::{NodeTimer, Role};
 use stateright::actor::{ActorModelAction, Envelope, Id};
 use stateright::{Model, Path};
@@ -124,8 +124,33 @@ impl<P: Protocol> ActorSystem<P> {
         }
         let svg = self.actors.model.as_svg(super::path_of(steps, last)?)?;
         // stateright leaves room for labels of only 30 characters.
-        Some(svg.replacen("<svg ", "<svg overflow='visible' ", 1))
+        Some(escape_labels(&svg)?.replacen("<svg ", "<svg overflow='visible' ", 1))
     }
+}
+
+/// Escapes the labels at the end of stateright's diagram, which contain messages, timers and commands as they are. Its page
+/// inserts the diagram as HTML. A message that imitates the start of a label only becomes two labels.
+fn escape_labels(svg: &str) -> Option<String> {
+    const CLASS: &str = "class='svg-event-label'>";
+    const BETWEEN: &str = "</text>\n<text ";
+    const END: &str = "</text>\n</svg>\n";
+    let Some((shapes, labels)) = svg.split_once(CLASS) else {
+        return Some(svg.to_owned());
+    };
+    let mut labels = labels.strip_suffix(END)?.split(BETWEEN);
+    let mut escaped = format!("{shapes}{CLASS}{}", escape(labels.next()?));
+    let is_position = |text: &str| text.replace(|it: char| it.is_ascii_digit(), "") == "x='' y='' ";
+    for label in labels {
+        let part = match label.split_once(CLASS) {
+            Some((position, text)) if is_position(position) => {
+                format!("{BETWEEN}{position}{CLASS}{}", escape(text))
+            }
+            _ => escape(&format!("{BETWEEN}{label}")).into_owned(),
+        };
+        escaped.push_str(&part);
+    }
+    escaped.push_str(END);
+    Some(escaped)
 }
 
 impl<P: Protocol> Model for ActorSystem<P> {

@@ -30,7 +30,8 @@ impl Replay {
 
     pub(super) fn trail(&self) -> Option<Trail> {
         fs::create_dir_all(self.0.parent()?).ok()?;
-        Some(Trail(self.0.clone(), File::create(&self.0).ok()?))
+        let file = quorate_process::disk::create_private_file(&self.0).ok()?;
+        Some(Trail(self.0.clone(), file))
     }
 }
 

@@ -199,8 +199,16 @@ async fn a_configuration_that_cannot_work_is_refused() {
         Forwarder::open(dir.path(), config, &Handle::current()).map(drop)
     };
     let plain = ("x-tenant", "acme");
-    for endpoint in ["", "127.0.0.1:4317", "ftp://localhost", "http://a b"] {
+    for endpoint in [
+        "",
+        "127.0.0.1:4317",
+        "ftp://localhost/token",
+        "http://a b",
+        "http://user:token@127.0.0.1:4317",
+        "http://127.0.0.1:4317?key=token",
+    ] {
         let error = opened(endpoint, plain).unwrap_err();
+        assert!(!error.to_string().contains("token"), "{error}");
         assert!(
             matches!(error, ForwardError::Endpoint { .. }),
             "{endpoint:?}: {error}"

@@ -1,0 +1,68 @@
+//! The files of stateright's page, which only its own server provides.
+//!
+//! That server answers any caller and cannot be stopped. So it gets a model without states, and its port reveals nothing.
+
+use stateright::Model;
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const PATHS: [&str; 4] = ["/", "/app.css", "/app.js", "/knockout-3.5.0.js"];
+
+/// How long stateright may take to begin listening.
+const START_MAX: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The path and the text of each file.
+pub(super) type Files = Vec<(&'static str, String)>;
+
+struct Empty;
+
+impl Model for Empty {
+    type State = ();
+    type Action = ();
+
+    fn init_states(&self) -> Vec<()> {
+        Vec::new()
+    }
+
+    fn actions(&self, _: &(), _: &mut Vec<()>) {}
+
+    fn next_state(&self, _: &(), _: ()) -> Option<()> {
+        None
+    }
+}
+
+pub(super) fn fetch() -> io::Result<Files> {
+    let address = start()?;
+    let files = PATHS.into_iter();
+    files.map(|path| Ok((path, get(address, path)?))).collect()
+}
+
+/// Starts stateright's server, and returns its address once it accepts connections.
+fn start() -> io::Result<SocketAddr> {
+    // stateright panics if it cannot bind an address, and does not report the port that it got.
+    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+    let server = thread::spawn(move || drop(Empty.checker().serve(address)));
+    let began = Instant::now();
+    while let Err(error) = TcpStream::connect(address) {
+        if server.is_finished() || began.elapsed() > START_MAX {
+            return Err(error);
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    Ok(address)
+}
+
+/// The body of the response. In HTTP/1.0 it is never chunked.
+fn get(address: SocketAddr, path: &str) -> io::Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    let mut text = String::new();
+    stream.read_to_string(&mut text)?;
+    match text.split_once("\r\n\r\n") {
+        Some((_, body)) => Ok(body.to_owned()),
+        None => Err(io::ErrorKind::InvalidData.into()),
+    }
+}
