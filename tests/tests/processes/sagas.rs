@@ -155,7 +155,7 @@ async fn every_saga_is_completed_or_compensated_under_faults() {
         quorate(&nemesis.cluster),
         nemesis.cluster.dir().join("workers.log"),
     );
-    work.args(["work", "--http-only", "--ttl", "3", "--attempts", "100"]);
+    work.args(["work", "--ttl", "3", "--attempts", "100"]);
     let mut workers = vec![Process::start(&mut work, &log)];
 
     let faults = FAULTS.len() + chance::scale() / 4;

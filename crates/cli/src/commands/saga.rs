@@ -60,6 +60,7 @@ QUORATE_SAGA_INPUT, and runs in the directory of this command or of the worker.
   stdin = true             programs get the input on standard input, which an input of about 128 KiB or more needs
 
 A worker continues the saga of a client that crashes: `quorate saga work`, or any member with [sagas] in its configuration.
+A saga with programs waits for a worker with --run-programs.
 
 A step is retried for an hour, and then the saga waits for an operator: see `list`, then `retry` or `undo`. A compensation is retried until it is done. --attempts replaces both rules.
 
@@ -128,9 +129,9 @@ struct WorkArgs {
     #[arg(long, default_value_t = Worker::CONCURRENCY, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=i64::from(Worker::CONCURRENCY_MAX)))]
     concurrency: u16,
 
-    /// Skip sagas with programs. Otherwise every client that can write to the store can run programs on this machine.
-    #[arg(long)]
-    http_only: bool,
+    /// Also run sagas with programs, which otherwise wait for another worker. Any client that can write to the store can then run any program on this machine.
+    #[arg(long, conflicts_with = "participants")]
+    run_programs: bool,
 
     /// Run only sagas whose steps all call these services, such as `http://payments:8080`.
     #[arg(long, value_name = "ORIGINS", value_delimiter = ',')]
@@ -282,11 +283,14 @@ impl Runner {
     }
 
     async fn run(&self, name: &str, steps: Vec<String>) -> Result<Outcome, Failure> {
+        // Another client may overwrite the stored saga while it runs.
+        let own = Allowed::Steps(steps.clone().into());
+        let caller = self.caller.limited_to(&own);
         in_session(&self.store, self.ttl, async |session| {
-            let result = unless_interrupted(saga::run(session, name, steps, &self.caller)).await;
-            self.caller.programs_ended().await;
+            let result = unless_interrupted(saga::run(session, name, steps, &caller)).await;
+            caller.programs_ended().await;
             let Some(result) = result? else {
-                note!("quorate: a worker continues {name}: `quorate saga work`, or a member with [sagas]");
+                note!("quorate: a worker continues {name}: `quorate saga work`, with --run-programs if it has programs, or a member with [sagas]");
                 return Ok(Ended::Interrupted);
             };
             let result = result?.ok_or_else(|| exists(name))?;
@@ -298,8 +302,8 @@ impl Runner {
     async fn work(self, args: WorkArgs) -> Result<Outcome, Failure> {
         let allowed = match args.participants {
             Some(origins) => Allowed::Origins(origins.into()),
-            None if args.http_only => Allowed::Http,
-            None => Allowed::All,
+            None if args.run_programs => Allowed::All,
+            None => Allowed::Http,
         };
         let caller = self.caller.limited_to(&allowed);
         let worker = Worker::new(self.store, caller, self.ttl, args.concurrency);

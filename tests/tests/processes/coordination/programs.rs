@@ -190,7 +190,7 @@ async fn the_processes_of_a_saga_step_end_before_another_worker_takes_over() {
     let scene = Scene::start().await;
     for (name, words, signal) in [
         ("run", "saga run run saga.toml --ttl 600", Signal::QUIT),
-        ("work", "saga work --ttl 600", Signal::TERM),
+        ("work", "saga work --run-programs --ttl 600", Signal::TERM),
         (
             "killed",
             "saga run killed saga.toml --ttl 600",

@@ -135,7 +135,7 @@ impl Services {
         let steps = saga::parse_steps(&format!("[[step]]\ndo = {action}\nundo = []\n")).unwrap();
         let (name, caller) = (
             format!("secret-{}", rand::random::<u64>()),
-            Caller::new(4, timeout, None),
+            Caller::new(4, timeout, None).limited_to(&saga::Allowed::All),
         );
         let run = saga::run(&self.sessions[0], &name, steps, &caller);
         run.await.unwrap().unwrap();

@@ -328,10 +328,36 @@ async fn secrets_in_a_url_are_sent_but_never_printed() {
     outputs.extend(["retry b", "list", "list --json"].map(|words| scene.command(words)));
     for ((status, said), expected) in outputs.into_iter().zip([3, 3, 2, 2, 0, 0]) {
         assert!(
-            status == expected && said.contains("/401") && !said.contains("horse"),
+            status == expected
+                && said.contains(&scene.address.to_string())
+                && !said.contains("horse")
+                && !said.contains("/401"),
             "{said}"
         );
     }
+}
+
+#[simulated(or_real_time)]
+async fn a_worker_runs_programs_only_if_its_operator_asks() {
+    let scene = Scene::start().await;
+    let (file, ran) = (
+        scene.cluster.dir().join("it"),
+        scene.cluster.dir().join("ran"),
+    );
+    fs::write(
+        &file,
+        format!("[[step]]\ndo = ['touch', {ran:?}]\nundo = []"),
+    )
+    .unwrap();
+    assert_eq!(scene.command(&format!("submit it {}", file.display())).0, 0);
+    let log = scene.cluster.dir().join("default.log");
+    let mut default = super::quorate(&scene.cluster);
+    let _default = Process::start(default.arg("work").env("QUORATE_LOG", "warn"), &log);
+    let is_skipped = || fs::read_to_string(&log).is_ok_and(|it| it.contains("--run-programs"));
+    until("the worker decides", || is_skipped() || ran.exists()).await;
+    assert!(!ran.exists());
+    let _asked = scene.worker("--run-programs");
+    until("the program runs", || ran.exists()).await;
 }
 
 #[simulated(or_real_time)]

@@ -136,7 +136,7 @@ async fn a_wait_is_listed_and_obeyed_after_a_restart() {
     }
     scene.cluster.leader().await;
     let _worker = scene.worker_on("a", "");
-    let url = format!("http://{}/{responses}", scene.address);
+    let url = format!("http://{}", scene.address);
     let line = format!(
         "order  0 of 1 steps are done, waiting since {since} until {until_then}: {url}: 503 Service Unavailable\n"
     );

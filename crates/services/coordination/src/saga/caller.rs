@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use quorate::spans::Fallible;
 use quorate_http_client::HttpClient;
 use quorate_kv::Tls;
+use quorate_process::secrets::public_url;
 use tokio::sync::{Mutex, RwLock};
 use tracing::Instrument;
 
 use super::execution::Attempt;
 use super::retries::Reply;
-use super::secrets::public_url;
 use super::spans;
 use super::steps::{Allowed, Call, Origin, Step};
 use super::{Next, Participants, StepResult, request, step_program};
@@ -35,11 +35,12 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// A caller that may call every participant. `attempts` is its [`Participants::attempts`], usually
+    /// A caller that may call every URL, but runs no program unless [`Caller::limited_to`] allows that: every client of the store
+    /// can write sagas. `attempts` is its [`Participants::attempts`], usually
     /// [`NO_ATTEMPT_LIMIT`](super::NO_ATTEMPT_LIMIT). `timeout` limits each HTTP request, and `tls` is for `https://` URLs.
     pub fn new(attempts: u32, timeout: Duration, tls: Option<Tls>) -> Self {
         Caller {
-            allowed: Allowed::All,
+            allowed: Allowed::Http,
             attempts,
             http: HttpClient::new(timeout),
             timeout,
@@ -74,7 +75,8 @@ impl Caller {
         cached.clone().map(|(_, client)| client)
     }
 
-    /// A caller that checks each call: a saga can be overwritten after a worker has chosen it.
+    /// A caller for exactly the participants in `allowed`. Each call is checked, because a saga can be overwritten after a worker
+    /// has chosen it.
     #[must_use]
     pub fn limited_to(&self, allowed: &Allowed) -> Self {
         Caller {
@@ -84,12 +86,12 @@ impl Caller {
     }
 
     /// The reason why this caller cannot run a stored step, for an operator.
-    pub fn obstacle(&self, step: &str) -> Option<String> {
-        let Ok(step) = serde_json::from_str::<Step>(step) else {
+    pub fn obstacle(&self, stored: &str) -> Option<String> {
+        let Ok(step) = serde_json::from_str::<Step>(stored) else {
             return Some("a step names neither a program nor a URL".to_owned());
         };
         [step.act, step.undo].iter().find_map(|call| match call {
-            Call::Program(words) if !self.allowed.allows(call) => Some(format!(
+            Call::Program(words) if !self.allowed.allows(stored, call) => Some(format!(
                 "its programs, such as {:?}, need --run-programs",
                 words.first()?
             )),
@@ -158,7 +160,7 @@ impl Participants for Caller {
             Next::Undo(_) => &step.undo,
         };
         match call {
-            _ if !self.allowed.allows(call) => {
+            _ if !self.allowed.allows(attempt.step, call) => {
                 refuse("this worker may not call that participant").await
             }
             Call::Program(words) => {

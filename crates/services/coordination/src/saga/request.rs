@@ -7,12 +7,12 @@ use http::{HeaderValue, Request, StatusCode, Uri, header};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use quorate::spans::{self, Fallible, TIMED_OUT, TraceContext};
 use quorate_http_client::{Answer, HttpError};
+use quorate_process::secrets::{public_url, quotable_secrets};
 use quorate_process::spans::server_address;
 use serde_json::{Value, json};
 use tracing::Span;
 
 use super::retries::Reply;
-use super::secrets::public_url;
 use super::steps::Accepted;
 use super::{Next, StepResult};
 
@@ -122,7 +122,7 @@ pub fn reason(url: &str, body: &[u8]) -> String {
         let decoded = percent_decode_str(password).decode_utf8_lossy();
         secrets.extend([basic(&credentials), password.to_owned(), decoded.into()]);
     }
-    secrets.extend(url.split_once('?').map(|(_, query)| query.to_owned()));
+    secrets.extend(quotable_secrets(url).map(str::to_owned));
     let mut text = String::from_utf8_lossy(body).into_owned();
     for secret in secrets.iter().filter(|secret| !secret.is_empty()) {
         text = text.replace(secret, "***");

@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use toml::value::Datetime;
 
-use super::secrets::{public_text, public_url};
+use super::secrets::public_text;
 use super::{Next, StoredSaga};
+use quorate_process::secrets::public_url;
 
 /// The environment variable with a step's input, as JSON.
 pub(super) const INPUT: &str = "QUORATE_SAGA_INPUT";
@@ -255,6 +256,8 @@ pub enum Allowed {
     Http,
     /// Only URLs with one of these origins.
     Origins(Arc<[Origin]>),
+    /// Any URL, and the programs of exactly these steps, such as those that this process has read from a file.
+    Steps(Arc<[String]>),
 }
 
 impl Allowed {
@@ -262,12 +265,14 @@ impl Allowed {
     #[doc(hidden)]
     pub fn includes(&self, step: &str) -> bool {
         serde_json::from_str(step)
-            .is_ok_and(|step: Step| self.allows(&step.act) && self.allows(&step.undo))
+            .is_ok_and(|it: Step| self.allows(step, &it.act) && self.allows(step, &it.undo))
     }
 
-    pub(super) fn allows(&self, call: &Call) -> bool {
+    /// Whether `call`, which belongs to the stored `step`, is allowed.
+    pub(super) fn allows(&self, step: &str, call: &Call) -> bool {
         match (self, call) {
-            (Allowed::All, _) | (Allowed::Http, Call::Url(_)) => true,
+            (Allowed::All, _) | (Allowed::Http | Allowed::Steps(_), Call::Url(_)) => true,
+            (Allowed::Steps(own), _) if own.iter().any(|it| it == step) => true,
             (_, Call::Program(words)) => words.is_empty(),
             (Allowed::Origins(origins), Call::Url(url)) => {
                 Origin::of(url).is_some_and(|origin| origins.contains(&origin))

@@ -210,7 +210,7 @@ impl Worker {
                     let (name, kept, seen) = next?;
                     if !kept.steps.iter().all(|step| self.caller.allowed.includes(step)) {
                         if !std::mem::replace(&mut warned, true) {
-                            tracing::warn!("sagas such as {name} wait for another worker: this one may not call all their participants");
+                            tracing::warn!("sagas such as {name} wait for another worker: this one may not call all their participants. Programs need `quorate saga work --run-programs`");
                         }
                         pending.skip(&name);
                         // In a member, this thread also runs the protocols.

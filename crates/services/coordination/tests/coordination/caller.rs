@@ -24,15 +24,20 @@ async fn the_status_counts_although_the_body_never_ends() {
 }
 
 #[tokio::test]
-async fn a_step_that_was_replaced_by_a_program_is_not_run() {
-    let step = parse_steps("[[step]]\ndo = ['true']\nundo = []")
-        .unwrap()
-        .remove(0);
-    let caller = Caller::new(1, Duration::from_secs(60), None);
-    assert_eq!(caller.ask("k", &step, Next::Do(0)).await, StepResult::Done);
-    let made = caller
-        .limited_to(&Allowed::Http)
-        .ask("k", &step, Next::Do(0))
-        .await;
-    assert!(matches!(made, StepResult::Later(_)), "{made:?}");
+async fn a_program_is_run_only_if_it_was_allowed() {
+    let [own, replaced] = ["['true']", "['true', 'replaced']"]
+        .map(|program| parse_steps(&format!("[[step]]\ndo = {program}\nundo = []")).unwrap());
+    let by_default = Caller::new(1, Duration::from_secs(60), None);
+    let of_file = by_default.limited_to(&Allowed::Steps(own.clone().into()));
+    for (caller, steps, is_run) in [
+        (&by_default, &own, false),
+        (&by_default.limited_to(&Allowed::All), &own, true),
+        (&of_file, &own, true),
+        (&of_file, &replaced, false),
+    ] {
+        match caller.ask("k", &steps[0], Next::Do(0)).await {
+            StepResult::Later(why) => assert!(!is_run && why.contains("may not"), "{why}"),
+            made => assert!(is_run && made == StepResult::Done, "{made:?}"),
+        }
+    }
 }
