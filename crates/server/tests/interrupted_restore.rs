@@ -260,3 +260,27 @@ async fn a_repeated_restore_overwrites_only_what_it_has_left_half_restored() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_repeated_restore_continues_after_the_messages_that_the_feed_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("backup");
+    let message = |at: usize| (format!("author {}", at % 2), Bytes::from(at.to_string()));
+    let messages = Vec::from_iter((0..700).map(message));
+    Member::run(async |old| {
+        old.feed.publish_authored(&messages).await.unwrap();
+        old.save(saved(), &file).await;
+    })
+    .await;
+    Member::run(async |new| {
+        // An earlier restore has stopped here.
+        new.feed.publish_authored(&messages[..301]).await.unwrap();
+        for _ in 0..2 {
+            new.restore(&file, None).await.unwrap();
+            let retained = new.feed.retained().await.unwrap().into_iter();
+            let retained = Vec::from_iter(retained.map(|it| (it.author, it.body)));
+            assert_eq!(retained, messages);
+        }
+    })
+    .await;
+}
