@@ -22,7 +22,7 @@ const SOURCES: [&str; 7] = [
 const ARCHIVE_SOURCES: &str = "crates/traces/export/src/archive.rs";
 
 /// The tasks that a start of these servers does not reach.
-const NOT_STARTED: [&str; 16] = [
+const NOT_STARTED: [&str; 15] = [
     // The test of `quorate-etcd` has these.
     "observer",
     "observer images",
@@ -31,7 +31,6 @@ const NOT_STARTED: [&str; 16] = [
     // Only other programs use these parts of the library.
     "group keeper",
     "member following",
-    "output limit",
     "shared heartbeats",
     "timers",
     "version negotiation",

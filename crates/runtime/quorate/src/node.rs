@@ -38,6 +38,7 @@ mod second_cluster;
 mod shutdown;
 mod side_channels;
 mod space;
+mod standstill;
 mod stopped;
 mod upkeep;
 
@@ -175,6 +176,7 @@ struct Inner {
     failure: Arc<Failure>,
     recovery: Recovery,
     refused_records: checked_log::Refusals,
+    conditions: standstill::Conditions,
     opened: std::time::Instant,
     memory: Arc<Memory>,
     probes: Arc<probes::Probes>,
@@ -221,6 +223,7 @@ struct Peers {
 
 impl Node {
     /// Opens the record log and this node's address for peers. No peer is connected before [`Node::connect`].
+    /// An address beyond loopback needs [`Node::open_in`], with [TLS](Network::tls) or [`Network::plain_text`].
     ///
     /// A damaged log is salvaged, and the groups that have lost records are [repaired](crate::protocol::Machine::repair) from the other
     /// members when they start.
@@ -294,6 +297,7 @@ impl Node {
         disk: Disk,
     ) -> Result<Self, NodeError> {
         options.check()?;
+        network.check(&listener)?;
         let dir = options.data.clone();
         let failed = |source| OpenError::Io {
             action: "repairing",
@@ -345,6 +349,7 @@ impl Node {
             recovery,
             opened: std::time::Instant::now(),
             refused_records: Arc::default(),
+            conditions: Mutex::default(),
             options,
             peer_tls: tls.clone(),
             tls: tls.map(|peers| peers.tls),
@@ -382,7 +387,8 @@ impl Node {
     /// dropped when the group stops. Reads the group's records before it returns, so it may block; must be called
     /// within a tokio runtime. If they are damaged, it waits up to five minutes for the members that their repair needs. Messages for a group that does not run are dropped, and a [restore](Node::restore)
     /// gives up the groups that have not started before [`Node::connect`]. A record that cannot be
-    /// [read back](crate::Wire::READ_BACK) is not written: the group stops, and that is a [finding](Node::findings).
+    /// [read back](crate::Wire::READ_BACK) is not written, and the group stops. A group that stops unasked, also by a panic,
+    /// or that stands still for five seconds is a [finding](Node::findings).
     ///
     /// # Errors
     ///
@@ -409,7 +415,11 @@ impl Node {
         recovered: impl FnOnce(&M::Durable) -> O,
     ) -> Result<Handle<M>, GroupError> {
         let check = record_check::<M::Record>();
-        self.spawn_filtered(group, config, recovered, None, check, |_| Ok(()), None)
+        let handle =
+            self.spawn_filtered(group, config, recovered, None, check, |_| Ok(()), None)?;
+        let condition = handle.condition().clone();
+        self.0.conditions.lock().insert(group, condition);
+        Ok(handle)
     }
 
     /// Like [`Node::spawn_recovered`], with a filter that already sees the first message. The start fails unless `admit`
@@ -463,9 +473,9 @@ impl Node {
         Ok(handle)
     }
 
-    /// Starts this node's part of `group`, and keeps its outputs for [`Running::next`], up to `outputs`
-    /// of them. A group whose application falls further behind stops: it must neither skip an output nor
-    /// collect them for ever.
+    /// Starts this node's part of `group`, and keeps its outputs for [`Running::next`]. While more than `outputs` are unread,
+    /// the group pauses after its turn: it takes no commands or messages, and its timers wait. A pause of five seconds is a
+    /// [finding](Node::findings).
     ///
     /// # Errors
     ///

@@ -97,8 +97,8 @@ impl fmt::Display for Finding {
 }
 
 impl Node {
-    /// The current findings about this node's disk, records, memory, certificates and links. This call does not wait, even
-    /// for a hung disk.
+    /// The current findings about this node's disk, records, groups, memory, certificates and links. This call does not
+    /// wait, even for a hung disk.
     ///
     /// The first call starts the [probes](Node::start_probes), and a fault is reported at most ten seconds after that.
     pub fn findings(&self) -> Vec<Finding> {
@@ -118,6 +118,7 @@ impl Node {
         findings.extend(self.damage_findings());
         findings.extend(self.0.finding_sources.lock().iter().flat_map(|list| list()));
         findings.extend(self.record_findings());
+        findings.extend(self.standstill_findings());
         findings.extend(self.lone_founder_finding());
         if let Some(tls) = &self.0.tls {
             let mut of_peers = Finding::of_certificates(self.id(), tls);

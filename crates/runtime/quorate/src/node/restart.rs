@@ -73,6 +73,7 @@ impl Node {
             self.0.transport.unregister(group);
         }
         drop(groups);
+        self.0.conditions.lock().remove(&group);
         unlinks.into_iter().for_each(|unlink| unlink());
     }
 }

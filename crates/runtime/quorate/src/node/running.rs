@@ -1,15 +1,23 @@
-//! A group whose outputs wait for the application.
+//! A group whose outputs wait for the application. The group pauses while too many do.
 
 use crate::node::GroupError;
 use crate::{GroupId, Node};
+use parking_lot::Mutex;
 use quorate_driver::{Closed, DrivenMachine, Handle};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{mpsc, watch};
 
-/// This node's part of a group, from [`Node::run`].
+/// The unread outputs beyond the limit that a waiting [`Running::submit`] allows. This bounds the memory of a program that
+/// never reads.
+const EXCESS_MAX: usize = 1 << 20;
+
+/// This node's part of a group, from [`Node::run`]. If it is dropped, the group continues and its outputs are discarded.
 pub struct Running<M: DrivenMachine> {
     handle: Handle<M>,
-    outputs: mpsc::Receiver<M::Output>,
+    outputs: mpsc::UnboundedReceiver<M::Output>,
+    backlog: Arc<Backlog>,
 }
 
 impl<M: DrivenMachine> Running<M> {
@@ -17,63 +25,112 @@ impl<M: DrivenMachine> Running<M> {
         node: &Node,
         group: GroupId,
         config: M::Config,
-        outputs: usize,
+        limit: usize,
     ) -> Result<Self, GroupError> {
-        let (sender, outputs) = mpsc::channel(outputs.max(1));
-        let overrun = Arc::new(Notify::new());
-        let tell = until_full(sender, overrun.clone());
-        let handle = node.spawn::<M>(group, config, tell)?;
-        node.tasks()
-            .spawn("output limit", stop_when_overrun(handle.clone(), overrun));
-        Ok(Running { handle, outputs })
+        let (pause, is_paused) = watch::channel(false);
+        let counts = Mutex::new(Counts {
+            limit: limit.max(1),
+            unread: 0,
+            waiting_submits: 0,
+        });
+        let backlog = Arc::new(Backlog { counts, pause });
+        let (sender, outputs) = mpsc::unbounded_channel();
+        // Without a reader, nothing is counted, and the closed channel of requests ends any pause.
+        let counted = Arc::downgrade(&backlog);
+        let handle = node.spawn::<M>(group, config, move |output| {
+            if let Some(backlog) = counted.upgrade() {
+                backlog.change(|counts| counts.unread += 1);
+                let _ = sender.send(output);
+            }
+        })?;
+        handle.condition().pause_while(is_paused);
+        Ok(Running {
+            handle,
+            outputs,
+            backlog,
+        })
     }
 
     /// Submits a command, waiting for room in the inbox. Any result arrives as an output of the machine.
+    ///
+    /// Nobody can call [`next`](Running::next) meanwhile, so a pause for unread outputs would never end. While this call
+    /// waits, the group may therefore exceed its limit by 1 048 576 outputs. To keep to the limit, submit through a
+    /// [handle](Running::handle), in another task or another arm of a `select!`.
     ///
     /// # Errors
     ///
     /// If the group has stopped.
     pub async fn submit(&self, command: M::Command) -> Result<(), Closed> {
-        self.handle.submit(command).await
+        let mut submit = pin!(self.handle.submit(command));
+        let mut waiting = None;
+        poll_fn(|context| {
+            let poll = submit.as_mut().poll(context);
+            if poll.is_pending() {
+                waiting.get_or_insert_with(|| WaitingSubmit::new(&self.backlog));
+            }
+            poll
+        })
+        .await
     }
 
     /// The next output, in the order in which the machine made them; `None` once the group has stopped.
     pub async fn next(&mut self) -> Option<M::Output> {
-        self.outputs.recv().await
+        let output = self.outputs.recv().await?;
+        self.backlog.change(|counts| counts.unread -= 1);
+        Some(output)
     }
 
-    /// The driver's handle, to submit from elsewhere.
+    /// The driver's handle, to submit from elsewhere. Its calls may wait until outputs are [read](Running::next).
     pub fn handle(&self) -> Handle<M> {
         self.handle.clone()
     }
 }
 
-/// Hands outputs to the application; after the first that finds no room, none any more, so that what
-/// the application got has no gap.
-fn until_full<T: Send>(
-    sender: mpsc::Sender<T>,
-    overrun: Arc<Notify>,
-) -> impl FnMut(T) + Send + use<T> {
-    let mut sender = Some(sender);
-    move |output| {
-        let full = sender.as_ref().is_some_and(|sender| {
-            let sent = sender.try_send(output);
-            matches!(sent, Err(mpsc::error::TrySendError::Full(_)))
-        });
-        if full {
-            sender = None;
-            overrun.notify_one();
+/// Decides when the driver pauses.
+struct Backlog {
+    counts: Mutex<Counts>,
+    pause: watch::Sender<bool>,
+}
+
+struct Counts {
+    limit: usize,
+    unread: usize,
+    waiting_submits: usize,
+}
+
+impl Counts {
+    fn require_pause(&self) -> bool {
+        let excess = self.unread.saturating_sub(self.limit);
+        match self.waiting_submits {
+            0 => excess > 0,
+            _ => excess > EXCESS_MAX,
         }
     }
 }
 
-async fn stop_when_overrun<M: DrivenMachine>(handle: Handle<M>, overrun: Arc<Notify>) {
-    let stopped = handle.clone();
-    tokio::select! {
-        () = overrun.notified() => {
-            tracing::error!("the application is too far behind with outputs: the group stops");
-            handle.shutdown().await;
+impl Backlog {
+    fn change(&self, change: impl FnOnce(&mut Counts)) {
+        let mut counts = self.counts.lock();
+        let was_paused = counts.require_pause();
+        change(&mut counts);
+        if counts.require_pause() != was_paused {
+            self.pause.send_replace(!was_paused);
         }
-        () = stopped.stopped() => {}
+    }
+}
+
+/// Counts a call of [`Running::submit`] until it returns or is cancelled.
+struct WaitingSubmit<'a>(&'a Backlog);
+
+impl<'a> WaitingSubmit<'a> {
+    fn new(backlog: &'a Backlog) -> Self {
+        backlog.change(|counts| counts.waiting_submits += 1);
+        WaitingSubmit(backlog)
+    }
+}
+
+impl Drop for WaitingSubmit<'_> {
+    fn drop(&mut self) {
+        self.0.change(|counts| counts.waiting_submits -= 1);
     }
 }

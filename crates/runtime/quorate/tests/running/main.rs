@@ -7,6 +7,7 @@
 mod matrix;
 
 mod application;
+mod back_pressure;
 mod checksums;
 mod failure_detection;
 mod fence;
@@ -255,24 +256,6 @@ async fn add<A, B>(nodes: &[(Node, A, B, Replica<Sum>)], number: u64) -> u64 {
         }
     }
     unreachable!("the nodes are asked again and again")
-}
-
-#[simulated(flavor = "current_thread", or_real_time)]
-async fn a_group_whose_application_does_not_listen_stops() {
-    let folder = DataDir::new().unwrap();
-    let peers = peers();
-    let node = open(NODES[1], &peers, folder.path()).await.unwrap();
-    let mut running = node.run::<Register>(GROUP, config(NODES[1]), 1).unwrap();
-    let handle = running.handle();
-    for _ in 0..3 {
-        // Refused once the group has stopped.
-        let _ = handle.submit(Command::Read).await;
-    }
-    let stopped = timeout(Duration::from_secs(20), handle.stopped()).await;
-    assert!(stopped.is_ok(), "the group goes on");
-    assert_eq!(running.next().await, Some(Output::NotPrimary));
-    assert_eq!(running.next().await, None);
-    node.shutdown().await.unwrap();
 }
 
 #[simulated(flavor = "current_thread", or_real_time)]
