@@ -274,6 +274,53 @@ async fn the_address_of_something_else_is_named() {
 }
 
 #[simulated(or_real_time)]
+async fn join_publishes_lines_as_bytes_and_names_the_limit_of_a_long_one() {
+    let cluster = Cluster::start(Setup::default());
+    cluster.leader().await;
+    let (endpoints, path) = (cluster.endpoints(), cluster.dir().join("lines"));
+    let join = |input: &Path| {
+        let mut command = quorate(&endpoints[..1], &["feed", "join", "--as", "anna"]);
+        let output = command.stdin(File::open(input).unwrap()).output().unwrap();
+        (
+            output.status.code(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
+    };
+    let [longest, longer, huge] = [64 << 10, (64 << 10) + 1, 5 << 20].map(|n| vec![b'a'; n]);
+    let longest_of_windows = [&longest[..], b"\r"].concat();
+    let input: [&[u8]; 6] = [&huge, b"\xff", b"", &longer, &longest_of_windows, b"last"];
+    fs::write(&path, input.join(&b'\n')).unwrap();
+    let (code, errors) = join(&path);
+    let refused = Vec::from_iter(errors.lines().filter(|it| it.contains("not published")));
+    let refusal = |line| format!("quorate: not published: line {line} has more than 65536 bytes");
+    assert_eq!(refused, [1, 4].map(refusal));
+    assert_eq!(code, Some(3));
+
+    let words = ["feed", "follow", "--history", "--count", "3", "--json"];
+    let messages = lines(&run(&endpoints, &words).1);
+    assert_eq!(messages[1]["body"].as_str().unwrap().as_bytes(), longest);
+    assert_eq!(messages[2]["body"], "last");
+
+    // A directory cannot be read.
+    let (code, errors) = join(cluster.dir());
+    assert!(errors.contains("reading standard input"), "{errors}");
+    assert_ne!(code, Some(0));
+    cluster.finish().await;
+}
+
+#[simulated(or_real_time)]
+async fn the_feed_client_names_its_limits_before_it_sends() {
+    use quorate_feed::{Client, ClientError, ClientOptions};
+    let nobody = quorate_process::ports::reserve().unwrap().to_string();
+    let client = Client::new([nobody], ClientOptions::default()).unwrap();
+    for (bodies, bytes, limit) in [(1, 5 << 20, "65536"), (80, 64 << 10, "524288")] {
+        let refused = client.publish("", vec![vec![0; bytes]; bodies]).await;
+        let is_named = matches!(&refused, Err(ClientError::Invalid(why)) if why.contains(limit));
+        assert!(is_named, "{refused:?}");
+    }
+}
+
+#[simulated(or_real_time)]
 async fn options_are_not_published_and_unknown_transactions_are_not_committed() {
     let cluster = Cluster::start(Setup::default());
     cluster.leader().await;

@@ -2,6 +2,7 @@
 //!
 //! `join` is a chat for as many terminals as one likes; `send`, `follow` and `status` are for scripts.
 
+mod input;
 mod print;
 
 use std::pin::pin;
@@ -16,9 +17,6 @@ use tokio::sync::mpsc;
 
 use self::print::Printer;
 use super::client::{ClientArgs, Needs, explained, value_of};
-
-/// Lines that were typed and wait to be published.
-const LINES_AHEAD: usize = 64;
 
 /// Options of `quorate broadcast`.
 #[derive(Debug, Args)]
@@ -176,48 +174,38 @@ async fn join(
 ) -> Result<Outcome, Failure> {
     let mut follow = client.follow(look.from()).await?;
     note!("quorate: joined as {author}; what you type is published line by line, Ctrl-D leaves");
-    let typed = lines();
-    let speaking = task::spawn(speak(client.clone(), author, typed));
+    let speaking = task::spawn(speak(client.clone(), author, input::lines()));
     let listening = async {
         loop {
             show(&mut follow, printer).await?;
         }
     };
     tokio::select! {
-        ended = speaking => ended.map_err(|error| Failure::fault(error.to_string())),
+        ended = speaking => ended.map_err(|error| Failure::fault(error.to_string()))?,
         failed = listening => failed,
     }
 }
 
-async fn speak(client: Client, author: String, mut typed: mpsc::Receiver<String>) -> Outcome {
+async fn speak(
+    client: Client,
+    author: String,
+    mut typed: mpsc::Receiver<io::Result<input::Line>>,
+) -> Result<Outcome, Failure> {
     let mut outcome = Outcome::Holds;
     while let Some(line) = typed.recv().await {
-        if let Err(error) = client.publish(&author, [line]).await {
-            note!("quorate: not published: {error}");
-            outcome = Outcome::Cluster;
-        }
-    }
-    outcome
-}
-
-/// The lines of standard input, read on a thread of its own: a read that waits for a person cannot be given up, and
-/// must not keep the process. Empty ones say nothing.
-fn lines() -> mpsc::Receiver<String> {
-    let (sender, typed) = mpsc::channel(LINES_AHEAD);
-    std::thread::spawn(move || {
-        for line in io::stdin().lines() {
-            match line {
-                Ok(line) if line.is_empty() => {}
-                Ok(line) => {
-                    if sender.blocking_send(line).is_err() {
-                        return;
-                    }
-                }
-                Err(error) => return note!("quorate: reading standard input: {error}"),
+        let why = match line.map_err(Failure::local("reading standard input"))? {
+            input::Line::TooLong(number) => {
+                format!("line {number} has more than {BODY_BYTES_MAX} bytes")
             }
-        }
-    });
-    typed
+            input::Line::Message(body) => match client.publish(&author, [body]).await {
+                Ok(_) => continue,
+                Err(error) => error.to_string(),
+            },
+        };
+        note!("quorate: not published: {why}");
+        outcome = Outcome::Cluster;
+    }
+    Ok(outcome)
 }
 
 #[cfg(test)]
