@@ -73,7 +73,10 @@ impl Node {
             self.0.transport.unregister(group);
         }
         drop(groups);
-        self.0.conditions.lock().remove(&group);
+        let condition = self.0.conditions.lock().remove(&group);
+        if condition.is_some() {
+            self.0.refused_records.lock().remove(&group);
+        }
         unlinks.into_iter().for_each(|unlink| unlink());
     }
 }

@@ -41,6 +41,8 @@ impl Node {
             .conditions
             .lock()
             .iter()
+            // Such a group has the finding `record_unreadable`, which leaves the member ready.
+            .filter(|(group, _)| !self.0.refused_records.lock().contains_key(*group))
             .filter_map(finding)
             .collect()
     }

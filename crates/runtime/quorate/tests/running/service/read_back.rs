@@ -313,6 +313,10 @@ async fn an_unreadable_record_of_a_protocol_is_not_written() {
     let mut findings = cluster.node(id).findings().into_iter();
     let finding = findings.find(|finding| finding.kind == "record_unreadable");
     assert_names(finding.unwrap(), "Job", "skip_serializing_if");
+    let has = |kind: &str| cluster.node(id).findings().iter().any(|it| it.kind == kind);
+    assert!(!has("group_stopped"), "one cause has two findings");
+    cluster.node(id).stop_group(GROUP).await.unwrap();
+    assert!(!has("record_unreadable"), "the finding outlasts its group");
     cluster.restart(id).await.unwrap();
     assert_eq!(write(&cluster[id], Some(2)).await, Some(2));
 }
