@@ -1,3 +1,5 @@
+//! Compares the tracker with a walk over all leases, and counts its work.
+
 use super::*;
 use crate::Command;
 use proptest::prelude::*;

@@ -1,3 +1,5 @@
+//! Compares the sweeps with the passes for each chain, and counts their work.
+
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 

@@ -1,3 +1,5 @@
+//! The requests with which a restore publishes the feed, and the point at which it continues.
+
 use super::*;
 use quorate_feed::proto::feed_server::{Feed, FeedServer};
 use quorate_feed::{BODY_BYTES_MAX, proto};
