@@ -93,7 +93,10 @@ impl Step {
         for call in [&self.act, &self.undo] {
             match call {
                 Call::Url(url) if Origin::of(url).is_none() => {
-                    return Err(StepsError::Url(public_url(url)));
+                    // The path of a program is quoted whole, because the error shows how to write it.
+                    let is_path = !url.contains([':', '@', '?']);
+                    let shown = if is_path { url } else { &public_url(url) };
+                    return Err(StepsError::Url(shown.to_owned()));
                 }
                 Call::Program(words) if !words.is_empty() => {
                     let fits =
