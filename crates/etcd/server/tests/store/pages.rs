@@ -10,7 +10,6 @@ use serde_json::json;
 async fn statuses(flags: &[&str]) -> [u16; 2] {
     let mut member = Host::named("m1").run(|| start(1, 1, flags));
     let client = Client(1, "");
-    client.leader().await;
     let host = "host: page.example\r\n";
     let grpc = format!("{host}origin: http://page.example\r\ncontent-type: application/grpc\r\n");
     let call = client.send("POST", "/etcdserverpb.KV/Range", &grpc, json!({}));
