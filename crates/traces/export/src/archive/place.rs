@@ -47,10 +47,13 @@ pub(super) fn check(url: &str) -> Result<(), ArchiveError> {
 }
 
 fn unusable(url: &str, problem: String) -> ArchiveError {
-    ArchiveError::Place {
-        url: quorate_process::secrets::public_url(url),
-        problem,
-    }
+    // A relative path is quoted whole, because its first part is not a host.
+    let url = if url.contains([':', '@', '?']) {
+        quorate_process::secrets::public_url(url)
+    } else {
+        url.to_owned()
+    };
+    ArchiveError::Place { url, problem }
 }
 
 fn parsed(url: &str) -> Result<Url, String> {

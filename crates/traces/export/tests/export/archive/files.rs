@@ -163,3 +163,14 @@ async fn a_place_that_is_none_is_refused() {
         );
     }
 }
+
+#[test]
+fn an_error_quotes_a_relative_path_whole_and_omits_a_password() {
+    for (url, shown) in [
+        ("./archive", "./archive"),
+        ("ftp://user:horse@host/dir", "ftp://host"),
+    ] {
+        let error = Archive::check(url).unwrap_err().to_string();
+        assert!(error.contains(&format!("{shown:?}")), "{error}");
+    }
+}
