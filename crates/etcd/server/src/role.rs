@@ -5,6 +5,7 @@
 
 use crate::disk::{Disk, Proto, Reader};
 use quorate::RequestError;
+use quorate::replica::Terms;
 use quorate::stored::{Damaged, StoreStatus, StoredObserver, StoredReplica};
 use quorate_etcd_core::log::{Command, Outcome};
 
@@ -29,9 +30,13 @@ impl Role {
         }
     }
 
-    pub(crate) async fn apply(&self, command: Command) -> Result<Outcome, RequestError> {
+    pub(crate) async fn apply(
+        &self,
+        terms: Terms<'_>,
+        command: Command,
+    ) -> Result<Outcome, RequestError> {
         let Proto(outcome) = match self {
-            Role::Voter(replica) => replica.apply(Proto(command)).await?,
+            Role::Voter(replica) => replica.apply_on(terms, Proto(command)).await?,
             // Boxed, so that the future of every call does not have room for both.
             Role::Learner(observer) => Box::pin(observer.apply(Proto(command))).await?,
         };

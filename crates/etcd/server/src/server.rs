@@ -22,9 +22,10 @@ use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::role::Role;
 use bytes::Bytes;
-use quorate::NodeId;
+use quorate::replica::Terms;
 use quorate::spans::{TIMED_OUT, end_as, wait_span};
 use quorate::stored::StoredReplica;
+use quorate::{NodeId, RequestError};
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Accounts, Caller, Command, Outcome, Refusal, Summary, Sweep};
 use quorate_etcd_core::{Error, Revision, Table, View, Visitor, pb};
@@ -255,28 +256,56 @@ impl Server {
 
     /// Applies a command of the server itself on all members. A refusal is returned as an error.
     pub(crate) async fn apply(&self, command: Kind) -> Reply<Outcome> {
-        self.submit(None, command).await
+        self.submit(None, Terms::Essential, command).await
     }
 
     /// Like [`Server::apply`], with the rights of `caller`.
     pub(crate) async fn apply_for(&self, caller: &Caller, command: Kind) -> Reply<Outcome> {
-        // The log checks this too, but strangers must not be able to fill it.
-        self.require(caller, |access| access.identified()).await?;
-        self.submit(Some(caller.clone()), command).await
+        self.store_for(caller, false, command).await
     }
 
-    pub(crate) async fn submit(&self, caller: Option<Caller>, command: Kind) -> Reply<Outcome> {
+    /// Like [`Server::apply_for`]. If the command `needs_room`, that is checked now, and for a long one after each wait. Only
+    /// such a command is refused by an overloaded leader.
+    pub(crate) async fn store_for(
+        &self,
+        caller: &Caller,
+        needs_room: bool,
+        command: Kind,
+    ) -> Reply<Outcome> {
+        let has_room = || self.check_room().is_ok();
+        let terms = match needs_room {
+            true => self.check_room().map(|()| Terms::Storing(&has_room))?,
+            false => Terms::Essential,
+        };
+        // The log checks this too, but strangers must not be able to fill it.
+        self.require(caller, |access| access.identified()).await?;
+        self.submit(Some(caller.clone()), terms, command).await
+    }
+
+    pub(crate) async fn submit(
+        &self,
+        caller: Option<Caller>,
+        terms: Terms<'_>,
+        command: Kind,
+    ) -> Reply<Outcome> {
         // Commands for leases wait longer than those of clients, so that they reach the front of the leader's queue.
         let has_deadline = !matches!(command, Kind::Renew(_) | Kind::Expire(_));
         let kind = Some(command);
         let _pending = self.metrics.begin_command();
-        let applied = self.role.apply(Command { kind, caller });
+        let applied = self.role.apply(terms, Command { kind, caller });
         let applied = match has_deadline {
             true => deadline::wait(&self.config, applied).await,
             false => Ok(applied.await),
         };
+        let refusal = |error: RequestError| match (error, terms) {
+            (RequestError::Busy, Terms::Storing(_)) => {
+                let busy = || etcd_error(Code::ResourceExhausted, "too many requests");
+                self.check_room().err().unwrap_or_else(busy)
+            }
+            (error, _) => unavailable(error),
+        };
         let outcome = applied
-            .and_then(|it| it.map_err(unavailable))
+            .and_then(|it| it.map_err(refusal))
             .inspect_err(|_| {
                 self.metrics.failed_commands.fetch_add(1, Ordering::Relaxed);
             })?;

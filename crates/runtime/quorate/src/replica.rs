@@ -163,6 +163,8 @@ pub use ready::NotReady;
 #[doc(hidden)]
 pub use requests::batches::ChangeBatches;
 pub use requests::leader::AsLeader;
+#[doc(hidden)]
+pub use requests::terms::Terms;
 pub use stored::{StoredObserver, StoredReplica};
 pub use versions::VersionStatus;
 

@@ -82,10 +82,9 @@ impl Server {
 
     async fn write(&self, caller: &Caller, txn: pb::TxnRequest) -> Reply<pb::TxnResponse> {
         self.check_length(txn.encoded_len())?;
-        if needs_room(&txn) {
-            self.check_room()?;
-        }
-        let outcome = self.apply_for(caller, Kind::Txn(txn.clone())).await?;
+        let outcome = self
+            .store_for(caller, needs_room(&txn), Kind::Txn(txn.clone()))
+            .await?;
         if let Ok(Some(response)) = txn::response(None, &txn, &outcome) {
             return Ok(response);
         }

@@ -28,14 +28,13 @@ impl Server {
             return Err(etcd_error(Code::OutOfRange, "too large lease TTL"));
         }
         self.check_not_quarantined()?;
-        self.check_room()?;
         let ttl = grant.ttl.max(self.config.ttl_min());
         let id = match grant.id {
             0 => rand::random_range(1..i64::MAX),
             id => id,
         };
         let grant = Kind::Grant(pb::LeaseGrantRequest { id, ttl });
-        let header = self.header(self.apply_for(caller, grant).await?.revision);
+        let header = self.header(self.store_for(caller, true, grant).await?.revision);
         Ok(pb::LeaseResponse { header, id, ttl })
     }
 

@@ -3,6 +3,7 @@
 use super::{Phase, Server};
 use crate::deadline;
 use crate::errors::{Reply, no_leader, status_of, timed_out};
+use quorate::replica::Terms;
 use quorate::task;
 use quorate_etcd_core::log::command::Kind;
 use quorate_etcd_core::log::{Caller, Refusal, Renew};
@@ -88,7 +89,7 @@ impl Server {
         }
         let outcome = tokio::select! {
             biased;
-            outcome = self.submit(Some(Caller::default()), Kind::Renew(renew)) => outcome,
+            outcome = self.submit(Some(Caller::default()), Terms::Essential, Kind::Renew(renew)) => outcome,
             status = self.inability_to_commit() => Err(status),
         };
         let outcome = match outcome {

@@ -1,100 +1,51 @@
-//! The queue in which commands wait, in the order of their arrival, while the leader applies them more slowly than they come.
+//! The queue in which commands wait while the leader applies them more slowly than they come.
 //!
-//! A command stays in the log when its caller gives up, so callers with timeouts could pile up minutes of work there. A leader
-//! that is behind therefore keeps only about a second of work in its log. Other commands wait here, and leave when their
-//! callers give up. All commands use this one queue, so the tick of a timer cannot overtake the renewal of a lease.
-//!
-//! A queued command is also [pending](crate::protocol::Pending), so `max_waiting` and `max_waiting_bytes` bound the queue.
-//!
-//! A follower forwards its commands at once, because the leader can order only the commands that it knows. The exception is a
-//! follower that is far behind while its callers give up: the leader does not slow down for it, so it delays them itself.
+//! The pure [`Admission`] makes the decisions. This file gives it the time, and submits or answers the commands. A queued command is also
+//! [pending](crate::protocol::Pending), so `max_waiting` and `max_waiting_bytes` bound the queue.
 
 use super::SubmitError;
 use super::engine::{Engine, EngineHandle};
 use super::outputs::Shared;
+use crate::pending::Full;
 use crate::spans::Fallible;
 use crate::{NodeId, StateMachine};
 use parking_lot::Mutex;
+use quorate_admission::{Admission, Next, Verdict};
 use quorate_raft::{Command, Request};
-use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
-/// The work in the log of a leader that is behind, at the pace of the latest commands. It must outlast a commit.
-pub(super) const LOG_TIME: Duration = Duration::from_secs(1);
+/// The reason of [`Verdict::Refuse`].
+pub(super) const OVERLOADED: Full =
+    Full::Other("the leader is overloaded, and callers give up before their commands are applied");
 
-/// The log takes this many commands more, because a commit needs several turns, and each turn can apply a long command.
-const COMMIT_TURNS: u128 = 4;
-
-/// A follower repeats a forwarded command while its caller waits. A command counts as abandoned after this many repetitions
-/// are missing, because its withdrawal may be lost.
-pub(super) const MISSED_REPETITIONS: u32 = 3;
-
-/// So many other commands must have entered the log too, because one long command can keep a member from sending or receiving.
-const MISSED_COMMANDS: u64 = 8;
+/// Each command has the span of its wait.
+type Queue<S> = Admission<Request, (Command<S>, Fallible)>;
 
 /// The queue of one replica.
 pub(super) struct Backlog<S: StateMachine> {
-    /// False while commands can skip `queue`, which is then empty. It changes under that lock.
+    /// A copy of [`Admission::is_behind`]. It changes under the lock of `queue`.
     is_behind: AtomicBool,
     queue: Mutex<Queue<S>>,
+    began: Instant,
+    /// Notified when the wait of a timer may have ended.
+    changed: Notify,
     /// The entries of a store's log that have not reached the store yet.
     in_transit: AtomicU64,
     /// The machine, and the time between two repetitions of a forwarded command.
     engine: OnceLock<(Weak<dyn Engine<S>>, Duration)>,
 }
 
-struct Queue<S: StateMachine> {
-    /// The requests by the number of their arrival.
-    order: BTreeMap<u64, Request>,
-    commands: HashMap<Request, Queued<S>>,
-    arrived: u64,
-    admitted: u64,
-    /// The time for one command in the latest batch; zero unless that batch has run out of time.
-    pace: Duration,
-    /// The most commands that the log may have for the state machine.
-    window: u64,
-    /// The commands that may enter the log before the next batch ends.
-    room: u64,
-    /// Whether a store's limits on bytes are reached.
-    is_closed: bool,
-    /// The commands that were applied while the replica was behind.
-    applied: u64,
-    /// The commands that were not applied yet at the end of the latest batch.
-    left: u64,
-    /// A follower forwards new commands once `applied` has reached this number.
-    forwarding_turn: u64,
-}
-
-struct Queued<S: StateMachine> {
-    arrival: u64,
-    command: Command<S>,
-    /// The member of the latest caller.
-    from: NodeId,
-    /// The time and [`Queue::admitted`] when that caller last asked.
-    asked: (Instant, u64),
-    wait: Fallible,
-}
-
 impl<S: StateMachine> Backlog<S> {
-    pub(super) fn new() -> Self {
-        let queue = Queue {
-            order: BTreeMap::new(),
-            commands: HashMap::new(),
-            arrived: 0,
-            admitted: 0,
-            pace: Duration::ZERO,
-            window: u64::MAX,
-            room: u64::MAX,
-            is_closed: false,
-            applied: 0,
-            left: 0,
-            forwarding_turn: 0,
-        };
+    pub(super) fn new(me: NodeId) -> Self {
         Backlog {
             is_behind: AtomicBool::new(false),
-            queue: Mutex::new(queue),
+            queue: Mutex::new(Admission::new(me)),
+            began: Instant::now(),
+            changed: Notify::new(),
             in_transit: AtomicU64::new(0),
             engine: OnceLock::new(),
         }
@@ -102,6 +53,41 @@ impl<S: StateMachine> Backlog<S> {
 
     pub(super) fn connect(&self, engine: &EngineHandle<S>, repetition: Duration) {
         (self.engine).get_or_init(|| (Arc::downgrade(engine), repetition));
+    }
+
+    /// Read it under the lock of `queue`, so that the rule never sees the time go back.
+    fn now(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    /// See [`Admission::reserve`].
+    pub(super) fn reserve(&self, number: u64, validity: Duration) {
+        if self.queue.lock().reserve(number, validity, self.now()) {
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// See [`Admission::note_pausing_timeout`].
+    pub(super) fn note_pausing_timeout(&self, waited: Duration) {
+        self.queue.lock().note_pausing_timeout(waited, self.now());
+    }
+
+    /// See [`Admission::may_pause`].
+    pub(super) fn may_pause(&self, waited: Duration) -> bool {
+        self.queue.lock().may_pause(waited, self.now())
+    }
+
+    /// Waits until a timer that is due now may submit its command; see [`Admission::held_until`].
+    pub(super) async fn hold_timer(&self, limit: Duration) {
+        let mut hold = self.queue.lock().hold(self.now());
+        loop {
+            let changed = self.changed.notified();
+            let until = self.queue.lock().held_until(&mut hold, limit, self.now());
+            let Some(until) = until else {
+                return;
+            };
+            let _ = timeout(until.saturating_sub(self.now()), changed).await;
+        }
     }
 }
 
@@ -112,98 +98,87 @@ impl<S: StateMachine> Shared<S> {
         self.backlog.is_behind.load(Relaxed)
     }
 
-    /// Whether commands have been slow for long enough that the log takes only some at a time.
-    pub(super) fn has_window(&self) -> bool {
-        self.backlog.queue.lock().window < u64::MAX
-    }
-
-    /// Notes that a caller at this follower has given up a command that may be in the log. If that log has much more work than
-    /// a leader would put there, further commands wait until the excess is applied.
+    /// See [`Admission::note_abandoned`].
     pub(super) fn note_abandoned(&self) {
-        let queue = &mut *self.backlog.queue.lock();
-        let excess = queue.left.saturating_sub(queue.window.saturating_mul(2));
-        queue.forwarding_turn = queue.applied + excess;
+        self.backlog.queue.lock().note_abandoned();
     }
 
-    /// The number of applied commands at which a caller that arrives now may forward its own. Callers that give up later do not
-    /// delay it further.
+    /// See [`Admission::forwarding_turn`].
     pub(super) fn forwarding_turn(&self) -> u64 {
-        self.backlog.queue.lock().forwarding_turn
+        self.backlog.queue.lock().forwarding_turn()
     }
 
     /// Whether the command of a caller with this `turn` may go to the leader's queue.
     pub(super) fn may_forward(&self, turn: u64) -> bool {
-        let queue = self.backlog.queue.lock();
-        queue.applied >= turn.min(queue.forwarding_turn) || self.leader() == Some(self.id)
+        self.backlog.queue.lock().may_forward(turn) || self.leader() == Some(self.id)
     }
 
-    /// Queues the pending `command` of a caller at the member `from`, or returns it if it need not wait. A repetition keeps the
-    /// place of the first attempt, and is not queued again unless it `is_new`.
+    /// Queues or refuses the pending `command` of a caller at the member `from`, or returns it if it need not wait. A repetition
+    /// keeps the place of the first attempt, and is not queued again unless it `is_new`.
     #[cold]
     pub(super) fn enqueue(
         &self,
         command: Command<S>,
         from: NodeId,
         is_new: bool,
+        is_essential: bool,
         wait: &dyn Fn() -> Fallible,
     ) -> Option<Command<S>> {
         let (queue, request) = (&mut *self.backlog.queue.lock(), command.request());
-        let asked = (Instant::now(), queue.admitted);
-        if let Some(earlier) = queue.commands.get_mut(&request) {
-            (earlier.from, earlier.asked) = (from, asked);
+        let now = self.backlog.now();
+        if queue.repeat(request, from, now) {
             return None;
         }
         // The machine of a member that does not lead refuses the command.
         if !is_new || self.leader() != Some(self.id) {
             return Some(command);
         }
-        // `admit` leaves no room while a command waits.
-        if queue.room > 0 && !queue.is_closed {
-            queue.room -= 1;
-            return Some(command);
-        }
-        // A full queue must not keep out reads, new sessions and hand-overs.
-        if let Err(rejected) = self.waiting.check_reserve() {
-            self.waiting.answer(&request, Err(rejected.into()));
-            return None;
-        }
-        queue.arrived += 1;
-        queue.order.insert(queue.arrived, request);
-        let queued = Queued {
-            arrival: queue.arrived,
-            command,
-            from,
-            asked,
-            wait: wait(),
+        let refusal = match queue.offer(is_essential, now) {
+            Verdict::Enter => return Some(command),
+            Verdict::Refuse => self.decline(OVERLOADED),
+            // A full queue must not keep out reads, new sessions and hand-overs.
+            Verdict::Wait if let Err(rejected) = self.waiting.check_reserve() => {
+                queue.note_refusal(now);
+                rejected.into()
+            }
+            Verdict::Wait => {
+                queue.push(request, (command, wait()), from, now);
+                return None;
+            }
         };
-        queue.commands.insert(request, queued);
+        self.waiting.answer(&request, Err(refusal));
         None
+    }
+
+    /// Records the reason of a [`SubmitError::Declined`].
+    #[cold]
+    pub(super) fn decline(&self, why: Full) -> SubmitError {
+        self.waiting.refuse(why);
+        SubmitError::Declined
     }
 
     /// Removes a command whose caller at the member `from` has given up. Returns false if it is not queued, or if another
     /// caller has repeated it.
     pub(super) fn withdraw(&self, request: Request, from: NodeId) -> bool {
         let mut queue = self.backlog.queue.lock();
-        let queued = queue.commands.get(&request).filter(|it| it.from == from);
-        let Some(arrival) = queued.map(|it| it.arrival) else {
-            return false;
-        };
-        if from == self.id && self.waiting.is_awaited(&request) {
+        if queue.queued() == 0
+            || (from == self.id && self.waiting.is_awaited(&request))
+            || queue.withdraw(request, from, self.backlog.now()).is_none()
+        {
             return false;
         }
-        queue.order.remove(&arrival);
-        queue.commands.remove(&request);
         self.waiting.forget(&request);
+        self.backlog.changed.notify_waiters();
         true
     }
 
     /// Answers all queued commands with `error`. They have had no effect.
     pub(super) fn refuse_queued(&self, error: SubmitError) {
         let mut queue = self.backlog.queue.lock();
-        for request in std::mem::take(&mut queue.order).into_values() {
+        for request in queue.clear() {
             self.waiting.answer(&request, Err(error));
         }
-        queue.commands = HashMap::new();
+        self.backlog.changed.notify_waiters();
     }
 
     /// Notes that the state machine or the store has `applied` a batch of commands, and has others `left`. `overrun` is the
@@ -229,59 +204,36 @@ impl<S: StateMachine> Shared<S> {
     fn resize_window(&self, applied: u64, left: u64, overrun: Duration) {
         let queue = &mut *self.backlog.queue.lock();
         // Entries without a command stay in transit until the next command, but are not pending.
-        let submitted = self.waiting.len().saturating_sub(queue.order.len()) as u64;
+        let submitted = self.waiting.len().saturating_sub(queue.queued()) as u64;
         let left = left + self.backlog.in_transit.load(Relaxed).min(submitted);
-        (queue.applied, queue.left) = (queue.applied + applied, left);
-        let pace = overrun / u32::try_from(applied.max(1)).unwrap_or(u32::MAX);
-        // One slow batch limits nothing, because the process may only have been paused.
-        let lasting_pace = std::mem::replace(&mut queue.pace, pace).min(pace);
-        let most = LOG_TIME.as_nanos().checked_div(lasting_pace.as_nanos());
-        let most = most
-            .and_then(|it| u64::try_from(it + COMMIT_TURNS).ok())
-            .unwrap_or(u64::MAX);
-        // With nothing left, no further batch might come that would make room.
-        queue.window = match pace.is_zero() && (left == 0 || queue.order.is_empty()) {
-            true => u64::MAX,
-            // Quick commands double the window with each commit.
-            false => queue.window.saturating_add(applied).min(most),
-        };
-        if queue.window == u64::MAX {
-            queue.forwarding_turn = 0;
-        }
-        queue.room = queue.window.saturating_sub(left);
+        queue.note_batch(applied, left, overrun, self.backlog.now());
         self.admit(queue);
     }
 
     /// While `is_closed`, no command enters the log.
     pub(super) fn set_closed(&self, is_closed: bool) {
         let queue = &mut *self.backlog.queue.lock();
-        queue.is_closed = is_closed;
+        queue.set_closed(is_closed);
         self.admit(queue);
     }
 
     /// Submits the commands for which the log has room. The lock keeps their order.
     fn admit(&self, queue: &mut Queue<S>) {
-        while queue.room > 0
-            && !queue.is_closed
+        while queue.queued() > 0
             && let Some((engine, repetition)) = self.backlog.engine.get()
             && let Some(engine) = engine.upgrade()
-            && let Some((_, request)) = queue.order.pop_first()
-            && let Some(mut queued) = queue.commands.remove(&request)
+            && let Some((request, next)) = queue.pop(self.backlog.now(), *repetition)
         {
-            if queued.from != self.id
-                && queued.asked.0.elapsed() > *repetition * MISSED_REPETITIONS
-                && queue.admitted - queued.asked.1 >= MISSED_COMMANDS
-            {
+            let Next::Enter((command, mut wait)) = next else {
                 self.waiting.forget(&request);
                 continue;
-            }
-            (queue.room, queue.admitted) = (queue.room - 1, queue.admitted + 1);
-            queued.wait.failure = None;
-            if let Err(error) = self.submit(&*engine, queued.command) {
+            };
+            wait.failure = None;
+            if let Err(error) = self.submit(&*engine, command) {
                 self.waiting.answer(&request, Err(error));
             }
         }
-        let is_behind = queue.is_closed || queue.window < u64::MAX || !queue.pace.is_zero();
-        self.backlog.is_behind.store(is_behind, Relaxed);
+        self.backlog.is_behind.store(queue.is_behind(), Relaxed);
+        self.backlog.changed.notify_waiters();
     }
 }

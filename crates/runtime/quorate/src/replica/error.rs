@@ -113,6 +113,8 @@ pub(crate) enum SubmitError {
         leader: Option<NodeId>,
     },
     Busy,
+    /// The command's [terms](super::Terms) were not met. Unlike after `Busy`, a store does not wait and try again.
+    Declined,
     /// Leadership was lost, or the replica stopped, while the request waited. It may or may not take effect.
     Unknown,
     Stopped,
@@ -156,8 +158,9 @@ pub enum RequestError {
         /// The leader.
         leader: NodeId,
     },
-    /// Too many requests or bytes are pending, a store was busy for too long, or a new group does not have its members yet. The
-    /// request had no effect and will have none. [`Replica::why_busy`](crate::Replica::why_busy) names the limit.
+    /// Too many requests or bytes are pending, the leader is overloaded, a store was busy for too long, a shortage of room began while a
+    /// long command waited, or a new group does not have its members yet. The request had no effect and will have none.
+    /// [`Replica::why_busy`](crate::Replica::why_busy) names the limit.
     #[error(
         "too many pending requests: the queue is full (max_waiting, max_waiting_bytes, max_sessions), a store was busy for too long (max_wait, max_reads), or the group is still starting; `why_busy` names the limit"
     )]
@@ -250,7 +253,7 @@ impl From<SubmitError> for RequestError {
     fn from(error: SubmitError) -> Self {
         match error {
             SubmitError::NotLeader { leader } => RequestError::NotLeader { leader },
-            SubmitError::Busy => RequestError::Busy,
+            SubmitError::Busy | SubmitError::Declined => RequestError::Busy,
             SubmitError::Unknown => RequestError::Unknown(None),
             SubmitError::Stopped => RequestError::Stopped,
         }

@@ -295,7 +295,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
                     }
                     // The change was given up, or another call has changed the members. Only the members that result
                     // show whether the new ones have been added.
-                    Err(SubmitError::Busy) => {
+                    Err(SubmitError::Busy | SubmitError::Declined) => {
                         has_begun = true;
                         continue;
                     }

@@ -282,7 +282,7 @@ impl<S: StateMachine> Outputs<S> {
         let shared = Shared {
             id,
             waiting: Pending::new(tuning.max_waiting, tuning.max_waiting_bytes),
-            backlog: Backlog::new(),
+            backlog: Backlog::new(id),
             // Members tell of the sessions that others open, now and before their restarts; a random
             // beginning keeps this node's numbers apart from those. The nonces that change the version have the highest bit.
             next: AtomicU64::new(rand::random::<u64>() >> 1),

@@ -1,7 +1,8 @@
 //! The way of a command or a query from its caller to the protocol.
 //!
 //! A caller waits for as long as its member has a leader and keeps applying commands, and for five election timeouts without
-//! such progress. A leader that is behind [queues](super::backlog) commands. Beyond `max_waiting` requests, callers get `Busy`.
+//! such progress. A leader that is behind [queues](super::backlog) commands. Callers get `Busy` beyond `max_waiting` requests, and
+//! if they would give up before their turn.
 //!
 //! Every request has an entry in one table, under its session and sequence or its number, and is answered only under that key. The
 //! commands wait in a batch, which the driver takes whole. A queue in the order of the log could not replace the table: refusals,
@@ -22,3 +23,4 @@ pub(super) mod leader;
 pub(super) mod relay;
 pub(super) mod reminders;
 pub(super) mod sessions;
+pub(super) mod terms;

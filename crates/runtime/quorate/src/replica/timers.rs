@@ -1,6 +1,6 @@
 //! The leader's job that submits the ticks of [`Timers`]. Its decisions are those of the pure [`Ticker`].
 
-use super::{Outcome, Replica, RequestError, SessionId, StoredReplica};
+use super::{Outcome, Replica, RequestError, SessionId, StoredReplica, Terms};
 use crate::stored::Store;
 use crate::timers::ticker::{Outlook, Ticker};
 use crate::{StateMachine, Tick, Timers, Wire};
@@ -60,11 +60,11 @@ where
 
     fn submit(
         &self,
-        (session, sequence): (SessionId, u64),
+        request: (SessionId, u64),
         tick: Tick,
     ) -> Boxed<'_, Result<bool, RequestError>> {
         let command = (self.command)(tick);
-        let outcome = self.replica.apply_in(session, sequence, command);
+        let outcome = self.replica.apply_in_on(Terms::Essential, request, command);
         Box::pin(async { Ok(!matches!(outcome.await?, Outcome::Expired)) })
     }
 
@@ -86,11 +86,11 @@ impl<S: Store, K: Ord + 'static> Timed for Bound<StoredReplica<S>, S::Reader, K,
 
     fn submit(
         &self,
-        (session, sequence): (SessionId, u64),
+        request: (SessionId, u64),
         tick: Tick,
     ) -> Boxed<'_, Result<bool, RequestError>> {
         let command = (self.command)(tick);
-        let outcome = self.replica.apply_in(session, sequence, command);
+        let outcome = self.replica.apply_in_on(Terms::Essential, request, command);
         Box::pin(async { Ok(!matches!(outcome.await?, Outcome::Expired)) })
     }
 

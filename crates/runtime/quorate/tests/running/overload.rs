@@ -2,6 +2,8 @@
 
 mod followers;
 mod leases;
+mod room;
+mod timeouts;
 mod worker;
 
 use crate::stored;
@@ -55,11 +57,24 @@ fn abandoned_commands_do_not_pile_up_at_any_member_and_timers_fire() {
             }
         });
         let members = [leader, follower].map(|id| Caller::of(&cluster[id]));
-        for caller in members.into_iter().chain([as_leader, observe(&cluster)]) {
+        let callers = members.into_iter().chain([as_leader]).map(Some);
+        for caller in callers.chain([None]) {
+            // The observer's commands block the thread of the callers, which then give up late enough to cause refusals.
+            let is_observer = caller.is_none();
+            let caller = caller.unwrap_or_else(|| observe(&cluster));
             let began = Instant::now();
             caller.apply(Command::Set(0, 3 * SECOND)).await.unwrap();
             let shared = caller.clone();
-            let work = move || shared.apply(Command::Work { ms: 20 });
+            let work = move || {
+                let (caller, work) = (shared.clone(), Command::Work { ms: 20 });
+                async move {
+                    match is_observer {
+                        true => caller.insist(work).await,
+                        false => caller.apply(work).await?,
+                    }
+                    Ok(())
+                }
+            };
             let callers = impatient_callers(began + 10 * SECOND, work);
             let fired = cluster[leader].wait_for(|state| state.timers.is_empty().then_some(()));
             assert_eq!(timeout(10 * SECOND, fired).await, Ok(Ok(())));

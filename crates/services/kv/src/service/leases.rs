@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::Replica;
 use quorate::RequestError;
-use quorate::replica::{RoleName, Term};
+use quorate::replica::{RoleName, Term, Terms};
 use quorate::spans::{back_off, during, wait_span};
 use quorate_claims::{
     Answer, ClaimStatus, Claims, Command as Change, Holder, LeaseId, LeaseTracker, Notice, Place,
@@ -312,7 +312,7 @@ impl KvService {
                 let (replica, renewing) = (self.replica.clone(), self.leases.renewing.clone());
                 let (end, ended) = watch::channel(());
                 task::spawn_for_request(async move {
-                    let _ = replica.apply(command).await;
+                    let _ = replica.apply_on(Terms::Essential, command).await;
                     renewing.lock().remove(&lease);
                     drop(end);
                 });

@@ -5,7 +5,7 @@ use super::requests::{OnDrop, command_bytes_max};
 use super::{HOLD, ObservedStore};
 use crate::replica::outputs::Answer;
 use crate::replica::stored::Ordered;
-use crate::replica::{Outcome, Replica, RequestError, SessionId, SubmitError, length};
+use crate::replica::{Outcome, Replica, RequestError, SessionId, SubmitError, Terms, length};
 use crate::{Bytes, Index, Malformed, StateMachine, Wire};
 use parking_lot::Mutex;
 use quorate_observer::{Message, Pull, Source};
@@ -174,7 +174,7 @@ where
             }
         };
         Ok(reply.unwrap_or_else(|error| match error {
-            SubmitError::Busy => Reply::Busy(Empty {}),
+            SubmitError::Busy | SubmitError::Declined => Reply::Busy(Empty {}),
             SubmitError::Unknown => Reply::Unknown(Empty {}),
             SubmitError::NotLeader { .. } | SubmitError::Stopped => {
                 Reply::Unavailable(RequestError::from(error).to_string())
@@ -250,9 +250,14 @@ where
             sequence: write.sequence,
             command,
         };
+        let has_room = || match self.store {
+            Some(_) => self.replica.check_space().is_ok(),
+            None => self.replica.check_room().is_ok(),
+        };
+        let terms = Terms::Ordinary.or_checked_by(write.command.len(), &has_room);
         self.replica.wait_for_own_backlog().await?;
         let (relay, mut was_taken) = (&self.replica.0.relay, false);
-        let answer = relay.settle(&command, write.command.len(), &mut was_taken);
+        let answer = relay.settle(&command, write.command.len(), terms, &mut was_taken);
         match answer.await? {
             Answer::Written(Outcome::Expired) if !was_taken => Ok(Reply::Expired(Empty {})),
             _ if self.replica.check_kept().is_err() => Err(SubmitError::Unknown),

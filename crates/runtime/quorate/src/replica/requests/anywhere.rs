@@ -8,7 +8,8 @@ use crate::replica::requests::reminders::{self, Timer};
 use crate::replica::requests::sessions::Lent;
 use crate::replica::spans::{ReadProgress, ReadSpan, error_type};
 use crate::replica::{
-    NotReady, Outcome, Replica, RequestError, RoleName, SessionId, SubmitError, checked_length,
+    NotReady, Outcome, Replica, RequestError, RoleName, SessionId, SubmitError, Terms,
+    checked_length,
 };
 use crate::{Index, StateMachine, Wire};
 use quorate_process::task::panic_text;
@@ -53,7 +54,8 @@ where
     /// [election timeouts](Replica::election_timeout), unless the caller gives up before. A command that is queued
     /// behind slow ones waits for as long as this member has a leader and keeps applying commands. While the leader is
     /// behind, commands wait there in the order of their arrival. Dropping the future removes a command from that queue, but one
-    /// that has entered the log still takes effect.
+    /// that has entered the log still takes effect. Once callers give up at the front of the queue, the leader refuses the commands
+    /// that would wait as long, as [`RequestError::Busy`].
     ///
     /// A process that crashes forgets its pending commands. To retry a command safely after any error, use
     /// [`Replica::apply_in`].
@@ -62,14 +64,28 @@ where
     ///
     /// See [`RequestError`]: after [`RequestError::Unknown`] the command may or may not take effect, after any other it does
     /// not.
-    pub async fn apply(&self, command: S::Command) -> Result<S::Response, RequestError> {
-        let bytes = self.admit(&command)?;
+    pub fn apply(
+        &self,
+        command: S::Command,
+    ) -> impl Future<Output = Result<S::Response, RequestError>> {
+        self.apply_on(Terms::Ordinary, command)
+    }
+
+    /// [`Replica::apply`] on other `terms`.
+    #[doc(hidden)]
+    pub async fn apply_on(
+        &self,
+        terms: Terms<'_>,
+        command: S::Command,
+    ) -> Result<S::Response, RequestError> {
+        let (bytes, has_room) = (self.admit(&command)?, || self.check_room().is_ok());
+        let terms = terms.or_checked_by(bytes, &has_room);
         self.require_version(S::required_version(&command), self)
             .await?;
         self.wait_for_own_backlog().await?;
         let mut taken = false;
         let applied = {
-            let request = pin!(self.apply_once(command, bytes, &mut taken));
+            let request = pin!(self.apply_once(command, bytes, terms, &mut taken));
             self.while_progressing(request, Timer::WhenReminded, || self.0.shared.applied())
                 .await
         };
@@ -103,13 +119,23 @@ where
     /// # Errors
     ///
     /// See [`RequestError`].
-    pub async fn apply_in(
+    pub fn apply_in(
         &self,
         session: SessionId,
         sequence: u64,
         command: S::Command,
+    ) -> impl Future<Output = Result<Outcome<S::Response>, RequestError>> {
+        self.apply_in_on(Terms::Ordinary, (session, sequence), command)
+    }
+
+    pub(in crate::replica) async fn apply_in_on(
+        &self,
+        terms: Terms<'_>,
+        (session, sequence): (SessionId, u64),
+        command: S::Command,
     ) -> Result<Outcome<S::Response>, RequestError> {
-        let bytes = self.admit(&command)?;
+        let (bytes, has_room) = (self.admit(&command)?, || self.check_room().is_ok());
+        let terms = terms.or_checked_by(bytes, &has_room);
         let mut taken = false;
         self.require_version(S::required_version(&command), self)
             .await?;
@@ -120,7 +146,7 @@ where
             command,
         };
         let answer = {
-            let request = pin!(self.0.relay.settle(&write, bytes, &mut taken));
+            let request = pin!(self.0.relay.settle(&write, bytes, terms, &mut taken));
             self.while_progressing(request, Timer::WhenReminded, || self.0.shared.applied())
                 .await
         };
@@ -217,6 +243,7 @@ where
         &self,
         command: S::Command,
         bytes: usize,
+        terms: Terms<'_>,
         taken: &mut bool,
     ) -> Result<S::Response, SubmitError> {
         let mut lent = self.lend_session()?;
@@ -237,7 +264,7 @@ where
             {
                 (*session, *sequence) = next;
             }
-            match self.0.relay.settle(&write, bytes, taken).await? {
+            match self.0.relay.settle(&write, bytes, terms, taken).await? {
                 Answer::Written(Outcome::Applied(response) | Outcome::Repeated(response)) => {
                     return Ok(response);
                 }
@@ -252,7 +279,12 @@ where
     pub(in crate::replica) async fn open(&self) -> Result<SessionId, SubmitError> {
         let nonce = self.0.relay.number();
         let open = Command::Open { nonce };
-        match self.0.relay.settle(&open, 0, &mut false).await? {
+        match self
+            .0
+            .relay
+            .settle(&open, 0, Terms::Ordinary, &mut false)
+            .await?
+        {
             Answer::Opened(session) => {
                 // This member has applied an entry that was appended after its start.
                 self.0.is_past_start.store(true, Ordering::Release);

@@ -122,7 +122,11 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> AsLeader<'_, S> {
         let (shared, request) = (&self.0.0.shared, command.request());
         let mut span = shared.spans.of_caller(request);
         span.attempt_here(&shared.spans, shared.leader());
-        let answer = self.0.0.relay.request_for(shared.id, command, bytes, &span);
+        let answer = self
+            .0
+            .0
+            .relay
+            .request_for(shared.id, command, bytes, false, &span);
         let answer = answer.map_err(|error| span.refused(error))?;
         let withdrawal = shared.is_behind().then(|| {
             let shared = shared.clone();

@@ -29,16 +29,16 @@ mod reservations;
 use super::reminders::{Timer, timeout};
 use crate::node::SideChannel;
 use crate::pending::Full;
+use crate::replica::backlog::OVERLOADED;
 use crate::replica::engine::EngineHandle;
 use crate::replica::outputs::{Answer, Shared, Verdict};
 use crate::replica::spans::{WriteSpan, error_type};
-use crate::replica::{MESSAGE_OVERHEAD_BYTES, SessionId, SubmitError};
+use crate::replica::{MESSAGE_OVERHEAD_BYTES, SessionId, SubmitError, Terms};
 use crate::spans::{Fallible, TraceContext, end_as};
 use crate::{Bytes, BytesMut, GroupId, Index, Malformed, NodeId, StateMachine, Wire};
 use quorate_process::task;
 use quorate_raft::{Command, Refusal, Request};
 use quorate_transport::{Inbound, Transport};
-use reservations::Reservations;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -53,11 +53,15 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The forwarded commands that one task follows in their order. Further ones get a task each.
 const FOLLOWED_MAX: usize = 4096;
 
+const ROOM_LOST: Full =
+    Full::Other("a shortage of disk space or memory began while a command waited");
+
 /// A message between replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Message {
-    /// A request for the leader, with the bytes of its command or query, and the trace that it belongs to.
-    Request(Request, Bytes, Option<TraceContext>),
+    /// A request for the leader, with the bytes of its command or query, the trace that it belongs to, and whether it is
+    /// [essential](Terms::Essential).
+    Request(Request, Bytes, Option<TraceContext>, bool),
     /// The answer to a read: a state that has come to this entry reflects every write that was answered before the read.
     Confirmed {
         /// The read.
@@ -67,6 +71,8 @@ enum Message {
     },
     /// The request was not taken. It had no effect and will have none.
     Refused(Request, Refusal),
+    /// Like a refusal as busy, but the leader is overloaded, so the follower does not try again by itself.
+    Declined(Request),
     /// The caller of this write has given up, so it need not enter the log. It is not answered.
     Withdrawn(SessionId, u64),
     /// The caller with this number holds a [reservation](reservations) for `validity` from now on. It is not answered.
@@ -100,7 +106,6 @@ struct Inner<S: StateMachine> {
     announced: Arc<AtomicBool>,
     evaluations: AtomicU64,
     followed: mpsc::Sender<Forwarded<S>>,
-    reservations: Reservations,
 }
 
 /// A request of another member, while it waits at this one.
@@ -147,7 +152,6 @@ where
             announced: Arc::default(),
             evaluations: AtomicU64::new(0),
             followed,
-            reservations: Reservations::default(),
         }));
         let transport = &relay.0.transport;
         transport.register(relay.0.group, Arc::new(relay.clone()));
@@ -186,7 +190,8 @@ where
         command: Command<S>,
         bytes: usize,
     ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
-        self.request_for(self.0.shared.id, command, bytes, &WriteSpan::default())
+        let span = WriteSpan::default();
+        self.request_for(self.0.shared.id, command, bytes, false, &span)
     }
 
     /// [`Relay::request`] for a caller at the member `from`.
@@ -196,13 +201,14 @@ where
         from: NodeId,
         command: Command<S>,
         bytes: usize,
+        is_essential: bool,
         span: &WriteSpan,
     ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
         let request = command.request();
         let waiting = &self.0.shared.waiting;
         // A leader that stops hands over after it has begun to refuse other requests.
         let entered = waiting.enter_with(request, bytes, None, request == Request::HandOver)?;
-        let submitted = self.submit_in_turn(command, from, entered.new, span);
+        let submitted = self.submit_in_turn(command, from, entered.new, is_essential, span);
         submitted.inspect_err(|_| waiting.forget(&request))?;
         Ok(entered.answer)
     }
@@ -222,6 +228,7 @@ where
         &self,
         command: &Command<S>,
         bytes: usize,
+        terms: Terms<'_>,
         taken: &mut bool,
     ) -> Verdict<S> {
         let shared = &self.0.shared;
@@ -248,6 +255,12 @@ where
             let (receiver, timer) = match &mut answer {
                 Some(receiver) => (receiver, Timer::AtOnce),
                 None => {
+                    if let Terms::Storing(has_room) = terms
+                        && !before
+                        && !has_room()
+                    {
+                        return Err(span.refused(shared.decline(ROOM_LOST)));
+                    }
                     let reminder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
                     if let Request::Write { .. } = place.request {
                         retrying.get_or_insert_with(|| shared.waiting.retrying());
@@ -265,13 +278,15 @@ where
             };
             let own = leader == self.0.transport.me();
             let context = span.attempt(&shared.spans, leader);
+            // After an attempt that may take effect, a refusal would leave the outcome unknown.
+            let is_essential = before || matches!(terms, Terms::Essential);
             match own {
                 true => self
-                    .submit_in_turn(command.clone(), leader, true, &span)
+                    .submit_in_turn(command.clone(), leader, true, is_essential, &span)
                     .map_err(|error| span.refused(unless_taken(error)))?,
                 // A change of leader abandons the requests, but this one may have entered just after that.
                 false if shared.leader() != Some(leader) => continue,
-                false => self.forward(leader, command, context),
+                false => self.forward(leader, command, context, is_essential),
             }
             // A read has no effect, so its outcome is never unknown.
             *place.taken = !matches!(place.request, Request::Read { .. });
@@ -303,7 +318,9 @@ where
             match verdict {
                 Err(SubmitError::NotLeader { .. }) => {}
                 // An earlier leader may have taken the request, so the caller could not repeat it.
-                Err(SubmitError::Busy) if before => self.reserve(&mut reservation),
+                Err(SubmitError::Busy | SubmitError::Declined) if before => {
+                    self.reserve(&mut reservation)
+                }
                 verdict => return verdict.map_err(unless_taken),
             }
             Box::pin(sleep(PAUSE)).await;
@@ -341,7 +358,10 @@ where
                 query,
             }),
         };
-        match self.settle(&command, 0, &mut false).await? {
+        match self
+            .settle(&command, 0, Terms::Ordinary, &mut false)
+            .await?
+        {
             Answer::Read(_, index) | Answer::Confirmed(index) => Ok(index),
             Answer::Opened(SessionId(index)) => Ok(Index(index)),
             Answer::Written(_) | Answer::Changed => Err(SubmitError::Unknown),
@@ -356,7 +376,13 @@ where
     }
 
     /// Sends a request to the member that leads.
-    fn forward(&self, leader: NodeId, command: &Command<S>, context: Option<TraceContext>) {
+    fn forward(
+        &self,
+        leader: NodeId,
+        command: &Command<S>,
+        context: Option<TraceContext>,
+        is_essential: bool,
+    ) {
         let mut content = BytesMut::new();
         match command {
             Command::Write { command, .. } => command.encode(&mut content),
@@ -366,7 +392,7 @@ where
         // The context is left out if the message could become too long with it.
         let room = self.0.transport.limits().message_bytes - MESSAGE_OVERHEAD_BYTES;
         let context = context.filter(|it| content.len() + it.tracestate.len() <= room);
-        let message = Message::Request(command.request(), content.freeze(), context);
+        let message = Message::Request(command.request(), content.freeze(), context, is_essential);
         self.send(leader, &message);
     }
 
@@ -411,6 +437,7 @@ where
         mut command: Command<S>,
         from: NodeId,
         is_new: bool,
+        is_essential: bool,
         span: &WriteSpan,
     ) -> Result<(), SubmitError> {
         // A second cluster of one has a leader, but must not serve clients.
@@ -419,7 +446,9 @@ where
         }
         let shared = &self.0.shared;
         if shared.is_behind() && matches!(command, Command::Write { .. }) {
-            match shared.enqueue(command, from, is_new, &|| span.wait_for_backlog()) {
+            match shared.enqueue(command, from, is_new, is_essential, &|| {
+                span.wait_for_backlog()
+            }) {
                 Some(unqueued) => command = unqueued,
                 None => return Ok(()),
             }
@@ -443,6 +472,7 @@ where
         request: Request,
         content: Bytes,
         context: Option<TraceContext>,
+        is_essential: bool,
     ) -> Result<(), Malformed> {
         let mut bytes = 0;
         let command = match request {
@@ -475,7 +505,7 @@ where
         let (before, spans) = (self.0.shared.applied(), &self.0.shared.spans);
         let mut span = spans.of_peer(request, context.as_ref());
         span.attempt_here(spans, self.0.shared.leader());
-        let answer = match self.request_for(from, command, bytes, &span) {
+        let answer = match self.request_for(from, command, bytes, is_essential, &span) {
             Ok(answer) => answer,
             Err(error) => {
                 span.answered(Some(&error));
@@ -494,6 +524,8 @@ where
         // A read must not wait for the disk behind a command.
         let unqueued = match request {
             Request::Read { .. } => Some(forwarded),
+            // Nor must a refusal, or the follower would repeat the command first, and could no longer pass the refusal on.
+            _ if self.0.shared.is_behind() && !forwarded.answer.is_empty() => Some(forwarded),
             _ => (self.0.followed.try_send(forwarded).err()).map(|it| it.into_inner()),
         };
         if let Some(forwarded) = unqueued {
@@ -504,6 +536,7 @@ where
 
     fn refuse(&self, to: NodeId, request: Request, error: SubmitError) {
         let refusal = match error {
+            SubmitError::Declined => return self.send(to, &Message::Declined(request)),
             SubmitError::Busy => Refusal::Busy,
             _ => Refusal::NotLeader { leader: None },
         };
@@ -615,8 +648,8 @@ where
     fn receive(&self, from: NodeId, payload: Bytes) -> Result<(), Malformed> {
         let waiting = &self.0.shared.waiting;
         match Message::decode(payload)? {
-            Message::Request(request, content, context) => {
-                return self.serve(from, request, content, context);
+            Message::Request(request, content, context, is_essential) => {
+                return self.serve(from, request, content, context, is_essential);
             }
             Message::Confirmed { id, applied } => {
                 waiting.answer(&Request::Read { id }, Ok(Answer::Confirmed(applied)));
@@ -627,7 +660,12 @@ where
                 }
                 waiting.answer(&request, Err(refusal.into()));
             }
-            Message::Reserved { number, validity } => self.0.reservations.set(number, validity),
+            Message::Declined(request) => {
+                waiting.answer(&request, Err(self.0.shared.decline(OVERLOADED)));
+            }
+            Message::Reserved { number, validity } => {
+                self.0.shared.backlog.reserve(number, validity)
+            }
             Message::Withdrawn(session, sequence) => {
                 (self.0.shared).withdraw(Request::Write { session, sequence }, from);
             }

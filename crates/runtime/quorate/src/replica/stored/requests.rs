@@ -1,12 +1,13 @@
 //! Commands and reads. The protocol answers with an index, and the request then waits until the store has reached it.
 
 use super::copy::{LocalCopy, refusal};
-use super::{Encoded, Store, StoreError, StoredReplica, image};
+use super::{Encoded, Ordered, Store, StoreError, StoredReplica, image};
 use crate::pending::Full;
+use crate::replica::backlog::{Backlog, OVERLOADED};
 use crate::replica::outputs::Answer;
 use crate::replica::requests::reminders::{Timer, timeout};
 use crate::replica::spans::ReadSpan;
-use crate::replica::{Outcome, SessionId, SubmitError};
+use crate::replica::{Outcome, SessionId, SubmitError, Terms};
 use crate::spans::{back_off, wait_span};
 use crate::{Index, RequestError};
 use quorate_raft::Command;
@@ -19,6 +20,21 @@ use tokio::time::Instant;
 
 /// The pause before a command is submitted again that a full queue has refused.
 const PAUSE: Duration = Duration::from_millis(20);
+
+/// A call that has paused. If this is dropped before the call has ended, its caller has given up.
+struct Paused<'a> {
+    backlog: &'a Backlog<Ordered>,
+    began: Instant,
+    has_ended: bool,
+}
+
+impl Drop for Paused<'_> {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            self.backlog.note_pausing_timeout(self.began.elapsed());
+        }
+    }
+}
 
 /// Replaces the index in `outcome` by the store's response.
 pub(super) async fn with_response<S: Store>(
@@ -40,14 +56,29 @@ impl<S: Store> StoredReplica<S> {
     /// The command is in the logs of a majority when this returns. If the leader changes meanwhile, the next one is asked.
     /// Without a leader the call fails after five [election timeouts](crate::Replica::election_timeout). While stores are
     /// busy it waits for up to [`max_wait`](super::StoreOptions::max_wait) longer for room in the log, and as long for its turn
-    /// in the store.
+    /// in the store. An overloaded leader refuses it sooner if other callers give up; see [`Replica::apply`](crate::Replica::apply).
     ///
     /// # Errors
     ///
     /// See [`RequestError`]: after [`RequestError::Unknown`] the command may or may not take effect, after any other it does
     /// not. To retry it safely, use [`StoredReplica::apply_in`].
-    pub async fn apply(&self, command: S::Command) -> Result<S::Response, RequestError> {
+    pub fn apply(
+        &self,
+        command: S::Command,
+    ) -> impl Future<Output = Result<S::Response, RequestError>> {
+        self.apply_on(Terms::Ordinary, command)
+    }
+
+    /// [`StoredReplica::apply`] on other `terms`.
+    #[doc(hidden)]
+    pub async fn apply_on(
+        &self,
+        terms: Terms<'_>,
+        command: S::Command,
+    ) -> Result<S::Response, RequestError> {
         let (needed, command) = (S::required_version(&command), self.encode(&command)?);
+        let has_room = || self.check_space().is_ok();
+        let terms = terms.or_checked_by(command.size_bytes(), &has_room);
         self.log().require_version(needed, self).await?;
         self.check_log().await?;
         let log = self.log();
@@ -61,7 +92,7 @@ impl<S: Store> StoredReplica<S> {
             };
             let mut taken = false;
             match self
-                .commit((session, sequence), &command, &mut taken)
+                .commit((session, sequence), &command, terms, &mut taken)
                 .await?
             {
                 Outcome::Applied(index) | Outcome::Repeated(index) => {
@@ -96,18 +127,29 @@ impl<S: Store> StoredReplica<S> {
     ///
     /// See [`RequestError`]. [`RequestError::ResponseLost`] means that the command was applied, but its response is
     /// [no longer kept](super::StoreOptions::answer_bytes).
-    pub async fn apply_in(
+    pub fn apply_in(
         &self,
         session: SessionId,
         sequence: u64,
         command: S::Command,
+    ) -> impl Future<Output = Result<Outcome<S::Response>, RequestError>> {
+        self.apply_in_on(Terms::Ordinary, (session, sequence), command)
+    }
+
+    pub(in crate::replica) async fn apply_in_on(
+        &self,
+        terms: Terms<'_>,
+        (session, sequence): (SessionId, u64),
+        command: S::Command,
     ) -> Result<Outcome<S::Response>, RequestError> {
         let (needed, command) = (S::required_version(&command), self.encode(&command)?);
+        let has_room = || self.check_space().is_ok();
+        let terms = terms.or_checked_by(command.size_bytes(), &has_room);
         self.log().require_version(needed, self).await?;
         self.check_log().await?;
         self.log().wait_for_own_backlog().await?;
         let outcome = self
-            .commit((session, sequence), &command, &mut false)
+            .commit((session, sequence), &command, terms, &mut false)
             .await?;
         with_response(&self.0.copy, session, outcome).await
     }
@@ -128,6 +170,7 @@ impl<S: Store> StoredReplica<S> {
         &self,
         (session, sequence): (SessionId, u64),
         command: &Encoded,
+        terms: Terms<'_>,
         taken: &mut bool,
     ) -> Result<Outcome<Index>, RequestError> {
         let (log, copy, began) = (self.log(), &self.0.copy, Instant::now());
@@ -136,10 +179,15 @@ impl<S: Store> StoredReplica<S> {
             sequence,
             command: command.clone(),
         };
-        let mut reservation = None;
-        let error = loop {
+        let (mut reservation, mut paused) = (None, None);
+        let result = loop {
             let settled = {
-                let mut settled = pin!(log.0.relay.settle(&write, command.size_bytes(), taken));
+                let mut settled = pin!(log.0.relay.settle(
+                    &write,
+                    command.size_bytes(),
+                    terms,
+                    taken
+                ));
                 let period = log.request_timeout();
                 let mut verdict = timeout(period, Timer::WhenReminded, &mut settled).await;
                 // While there is a leader, the command may be waiting in its queue.
@@ -155,23 +203,47 @@ impl<S: Store> StoredReplica<S> {
                 verdict
             };
             let error = match settled {
-                Some(Ok(Answer::Written(outcome))) => return log.check_kept().map(|()| outcome),
+                Some(Ok(Answer::Written(outcome))) => break Ok(outcome),
                 Some(Ok(_)) => SubmitError::Unknown,
                 Some(Err(error)) => error,
-                None if *taken => break SubmitError::Unknown,
+                None if *taken => break Err(SubmitError::Unknown),
                 None if log.status().leader.is_some() => {
                     let full = Full::Other("the store had no room for a command within max_wait");
-                    break log.0.shared.waiting.refuse(full).into();
+                    break Err(log.0.shared.waiting.refuse(full).into());
                 }
-                None => break SubmitError::NotLeader { leader: None },
+                None => break Err(SubmitError::NotLeader { leader: None }),
             };
             // A refusal as busy is reported as unknown after an attempt that may have succeeded.
             let is_busy = matches!(error, SubmitError::Busy | SubmitError::Unknown);
             if !is_busy || began.elapsed() >= copy.max_wait || copy.progress.is_stopping() {
-                break error;
+                break Err(error);
             }
             log.0.relay.reserve(&mut reservation);
+            let backlog = &log.0.shared.backlog;
+            if !*taken
+                && !terms.keeps_waiting(command.size_bytes())
+                && !backlog.may_pause(began.elapsed())
+            {
+                if let Some(reservation) = &mut reservation {
+                    reservation.is_refused = true;
+                }
+                break Err(log.0.shared.decline(OVERLOADED));
+            }
+            paused.get_or_insert_with(|| {
+                Box::new(Paused {
+                    backlog,
+                    began,
+                    has_ended: false,
+                })
+            });
             Box::pin(back_off(PAUSE)).await;
+        };
+        if let Some(paused) = &mut paused {
+            paused.has_ended = true;
+        }
+        let error = match result {
+            Ok(outcome) => return log.check_kept().map(|()| outcome),
+            Err(error) => error,
         };
         Err(match (log.explain(error), self.check_store()) {
             (RequestError::Unknown(_), Err(why)) => RequestError::Unknown(Some(why)),

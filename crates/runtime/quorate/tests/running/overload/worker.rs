@@ -55,6 +55,11 @@ pub(super) enum Command {
     WorkAt(NodeId, Duration),
     Set(u8, Duration),
     Tick(Tick),
+    /// `Work` with a long encoding.
+    Put {
+        ms: u64,
+        value: Vec<u8>,
+    },
 }
 
 quorate::wire_by_serde!(Command, Tables);
@@ -66,8 +71,8 @@ impl StateMachine for Worker {
 
     fn apply(&mut self, _: Index, command: &Command) {
         match *command {
-            Command::Work { ms: 0 } => {}
-            Command::Work { ms } => {
+            Command::Work { ms: 0 } | Command::Put { ms: 0, .. } => {}
+            Command::Work { ms } | Command::Put { ms, .. } => {
                 std::thread::sleep(Duration::from_millis(ms));
                 self.worked_ms += ms;
             }

@@ -32,6 +32,12 @@ struct Relayed {
     /// The other fields are then as for `withdrawn`.
     #[prost(message, optional, tag = "11")]
     reserved: Option<Reserved>,
+    /// Set in a request that an overloaded leader must not refuse.
+    #[prost(bool, tag = "12")]
+    is_essential: bool,
+    /// Set in a refusal by an overloaded leader. Release 0.9 reads it as an ordinary refusal as busy.
+    #[prost(bool, tag = "13")]
+    is_declined: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -91,7 +97,7 @@ impl Message {
             ..Relayed::default()
         };
         let (named, content, answer) = match self {
-            Message::Request(request, content, _) => (*request, content.clone(), None),
+            Message::Request(request, content, ..) => (*request, content.clone(), None),
             Message::Confirmed { id, applied } => {
                 let answer = Answer::Confirmed(applied.0);
                 (Named::Read { id: *id }, Bytes::new(), Some(answer))
@@ -100,6 +106,7 @@ impl Message {
                 let is_busy = matches!(refusal, Refusal::Busy);
                 (*request, Bytes::new(), Some(Answer::Refused(is_busy)))
             }
+            Message::Declined(request) => (*request, Bytes::new(), Some(Answer::Refused(true))),
             &Message::Withdrawn(SessionId(session), sequence) => {
                 let mut relayed = ignorable();
                 relayed.withdrawn = Some(Write { session, sequence });
@@ -142,7 +149,7 @@ impl Message {
             Named::Snapshot | Named::HandOver | Named::ChangeMembers => None,
         };
         let context = match self {
-            Message::Request(_, _, Some(context)) => context.clone(),
+            Message::Request(_, _, Some(context), _) => context.clone(),
             _ => TraceContext::default(),
         };
         let relayed = Relayed {
@@ -153,6 +160,8 @@ impl Message {
             tracestate: context.tracestate.into(),
             withdrawn: None,
             reserved: None,
+            is_essential: matches!(self, Message::Request(.., true)),
+            is_declined: matches!(self, Message::Declined(_)),
         };
         write(&relayed, out);
     }
@@ -184,7 +193,7 @@ impl Message {
         Ok(match (relayed.answer, request) {
             (None, request) => {
                 let context = TraceContext::new(&relayed.traceparent, &relayed.tracestate);
-                Message::Request(request, relayed.content, context)
+                Message::Request(request, relayed.content, context, relayed.is_essential)
             }
             (Some(Answer::Confirmed(applied)), Named::Read { id }) => Message::Confirmed {
                 id,
@@ -194,6 +203,9 @@ impl Message {
                 return Err(Malformed::new(
                     "read confirmation for a request that is not a read",
                 ));
+            }
+            (Some(Answer::Refused(true)), request) if relayed.is_declined => {
+                Message::Declined(request)
             }
             (Some(Answer::Refused(true)), request) => Message::Refused(request, Refusal::Busy),
             // The receiver learns from its own machine who leads instead.
@@ -229,8 +241,14 @@ mod tests {
         let of = |request| {
             let content = Bytes::from_static(b"content");
             [
-                Message::Request(request, content.clone(), None),
-                Message::Request(request, content, TraceContext::new(b"parent", b"state")),
+                Message::Request(request, content.clone(), None, true),
+                Message::Request(
+                    request,
+                    content,
+                    TraceContext::new(b"parent", b"state"),
+                    false,
+                ),
+                Message::Declined(request),
                 Message::Refused(request, Refusal::Busy),
                 Message::Refused(request, Refusal::NotLeader { leader: None }),
             ]

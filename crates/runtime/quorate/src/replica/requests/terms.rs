@@ -1,0 +1,44 @@
+//! The reasons for which a command may be declined between its call and the log.
+//!
+//! A service checks for room before it calls, but the command may then wait for a session, a leader or a busy store. No limit bounds
+//! the bytes that wait there. So the check is repeated when the command becomes pending, and at most `max_waiting_bytes` pass a stale one.
+
+/// A command up to this length is not checked again. With the default limits, all such callers together have no more than
+/// `max_waiting_bytes`. Most deletions and renewals are this short.
+const UNCHECKED_BYTES_MAX: usize = 512;
+
+/// When a command may be refused as [busy](crate::RequestError::Busy), apart from the limits on pending requests.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub enum Terms<'a> {
+    /// An overloaded leader may refuse the command. A long one is also refused if a shortage begins while it waits, so that its
+    /// caller checks for room again.
+    Ordinary,
+    /// The command is refused for neither reason. Use it for renewals, timers and commands that free space.
+    Essential,
+    /// An overloaded leader may refuse the command. A long one is also refused if this check for room fails after a wait.
+    Storing(&'a (dyn Fn() -> bool + Sync)),
+}
+
+impl<'a> Terms<'a> {
+    /// Whether a store's caller keeps waiting for room among the pending commands, even while others give up there.
+    pub(in crate::replica) fn keeps_waiting(self, bytes: usize) -> bool {
+        bytes <= UNCHECKED_BYTES_MAX || matches!(self, Terms::Essential)
+    }
+
+    /// Adds the check `has_room` to an ordinary command of `bytes`. During a shortage it adds nothing, because the caller has then
+    /// chosen to let the command pass.
+    #[inline]
+    pub(in crate::replica) fn or_checked_by(
+        self,
+        bytes: usize,
+        has_room: &'a (dyn Fn() -> bool + Sync),
+    ) -> Self {
+        match self {
+            Terms::Essential => self,
+            _ if bytes <= UNCHECKED_BYTES_MAX => Terms::Ordinary,
+            Terms::Ordinary if has_room() => Terms::Storing(has_room),
+            _ => self,
+        }
+    }
+}

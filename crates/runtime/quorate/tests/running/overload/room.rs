@@ -1,0 +1,51 @@
+//! Writes that have passed the check for room, and wait while a shortage begins.
+
+use super::worker::{Caller, Command, SECOND, at_once, in_stores};
+use crate::fitness::limit_disk;
+use quorate::RequestError;
+use quorate::stored::StoreOptions;
+use quorate::task::SpawnBoxed;
+use quorate::testing::simulate;
+use quorate_test_macros::uses_simulation;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+#[uses_simulation]
+#[test]
+fn waiting_puts_stay_out_of_the_log_once_a_shortage_begins() {
+    simulate(1, async || {
+        let mut options = StoreOptions::default();
+        options.tuning.max_waiting_bytes = 4_000;
+        let (cluster, leader, follower) = in_stores(options).await;
+        let callers = [leader, follower].map(|id| Caller::of_store(&cluster[id]));
+        for id in cluster.ids() {
+            cluster.slow_disk(id, SECOND / 4);
+        }
+        let (put, mut puts) = (
+            Command::Put {
+                ms: 0,
+                value: vec![1; 1_000],
+            },
+            JoinSet::new(),
+        );
+        for caller in callers.iter().cycle().take(100) {
+            puts.spawn_boxed(caller.apply(put.clone()));
+        }
+        let short = callers.each_ref().map(|it| at_once(it, 20, 0));
+        sleep(SECOND / 2).await;
+        for id in cluster.ids() {
+            limit_disk(cluster.node(id), true);
+        }
+        let results = puts.join_all().await;
+        let refusals = Vec::from_iter(results.into_iter().filter_map(Result::err));
+        assert!(refusals.len() >= 60, "{} refused", refusals.len());
+        assert!(refusals.iter().all(|it| *it == RequestError::Busy));
+
+        // Short commands pass, and so does a long one that its caller submits despite the shortage, such as a deletion of many keys.
+        for commands in short {
+            commands.join_all().await;
+        }
+        assert!(cluster[leader].check_space().is_err());
+        assert_eq!(callers[0].apply(put).await, Ok(()));
+    });
+}

@@ -1,0 +1,133 @@
+//! Independent callers that arrive faster than the leader can apply their commands, and that each wait for three seconds.
+
+use super::worker::{Caller, Command, SECOND, in_memory, in_stores, observe, roles};
+use quorate::stored::StoreOptions;
+use quorate::task::SpawnBoxed;
+use quorate::testing::simulate;
+use quorate::{RequestError, Tuning};
+use quorate_test_macros::uses_simulation;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The lease that nobody renews.
+const DEAD: u8 = u8::MAX;
+
+/// The result of each call; `None` after its timeout.
+type Calls = JoinSet<Option<Result<(), RequestError>>>;
+
+/// Makes 15 calls a second through `callers` in turn. The leader can apply ten.
+async fn call_for(seconds: usize, callers: &[Caller]) -> Calls {
+    let (mut calls, mut next) = (JoinSet::new(), Instant::now());
+    for caller in callers.iter().cycle().take(15 * seconds) {
+        let call = timeout(TIMEOUT, caller.apply(Command::Work { ms: 100 }));
+        calls.spawn_boxed(async move { call.await.ok() });
+        next += SECOND / 15;
+        sleep_until(next).await;
+    }
+    calls
+}
+
+/// After the leader has had time to adapt, it can apply 100 of 150 commands.
+async fn count_answers(callers: &[Caller]) {
+    let _earlier = call_for(15, callers).await;
+    let results = call_for(10, callers).await.join_all().await;
+    let count = |result| results.iter().flatten().filter(|it| **it == result).count();
+    let (answered, refused) = (count(Ok(())), count(Err(RequestError::Busy)));
+    assert!(
+        answered >= 90 && answered + refused >= 145,
+        "{answered} answered, {refused} refused"
+    );
+}
+
+#[uses_simulation]
+#[test]
+fn an_overloaded_leader_answers_or_refuses_the_calls_of_members_and_observers() {
+    simulate(1, async || {
+        let cluster = in_memory(Tuning::default()).await;
+        let (leader, follower) = roles(&cluster).await;
+        let [near, far] = [leader, follower].map(|id| Caller::of(&cluster[id]));
+        // Slow commands at the observer would block the thread of all callers.
+        let callers = [near, far, observe(&cluster)]
+            .map(|caller| Caller::new(move |_| caller.apply(Command::WorkAt(leader, SECOND / 10))));
+        count_answers(&callers).await;
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn an_overloaded_store_answers_or_refuses_the_calls_of_all_members() {
+    simulate(1, async || {
+        let (cluster, leader, follower) = in_stores(StoreOptions::default()).await;
+        count_answers(&[leader, follower].map(|id| Caller::of_store(&cluster[id]))).await;
+    });
+}
+
+/// These callers wait for room among the pending commands, and so before the leader's queue.
+#[uses_simulation]
+#[test]
+fn an_overloaded_store_answers_or_refuses_long_commands() {
+    simulate(1, async || {
+        let mut options = StoreOptions::default();
+        options.tuning.max_waiting_bytes = 4_000;
+        let (cluster, leader, follower) = in_stores(options).await;
+        let callers = [leader, follower].map(|id| {
+            let caller = Caller::of_store(&cluster[id]);
+            Caller::new(move |_| {
+                caller.apply(Command::Put {
+                    ms: 100,
+                    value: vec![1; 1_000],
+                })
+            })
+        });
+        count_answers(&callers).await;
+    });
+}
+
+/// Each caller renews two leases, and retries after refusals and timeouts. The result ends that when it is dropped.
+async fn renew_among_timeouts(callers: &[Caller]) -> (JoinSet<()>, Calls) {
+    let mut holders = JoinSet::new();
+    for (key, caller) in (0..).zip(callers.iter().cycle().take(2 * callers.len())) {
+        let caller = caller.clone();
+        holders.spawn_boxed(async move {
+            loop {
+                let renewal = caller.insist(Command::Set(key, 3 * SECOND));
+                if timeout(TIMEOUT, renewal).await.is_ok() {
+                    sleep(SECOND).await;
+                }
+            }
+        });
+    }
+    sleep(SECOND).await;
+    callers[0].insist(Command::Set(DEAD, 10 * SECOND)).await;
+    let calls = call_for(45, callers).await;
+    assert!(holders.try_join_next().is_none(), "a renewal has failed");
+    (holders, calls)
+}
+
+#[uses_simulation]
+#[test]
+fn only_leases_without_renewals_expire_while_calls_are_refused_in_memory() {
+    simulate(1, async || {
+        let cluster = in_memory(Tuning::default()).await;
+        let (leader, follower) = roles(&cluster).await;
+        let _load =
+            renew_among_timeouts(&[leader, follower].map(|id| Caller::of(&cluster[id]))).await;
+        assert_eq!(cluster[leader].state().await.unwrap().0.fired, [DEAD]);
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn only_leases_without_renewals_expire_while_calls_are_refused_in_a_store() {
+    simulate(1, async || {
+        let (cluster, leader, follower) = in_stores(StoreOptions::default()).await;
+        let _load =
+            renew_among_timeouts(&[leader, follower].map(|id| Caller::of_store(&cluster[id])))
+                .await;
+        let fired = cluster[leader].query(|it| it.state.fired.clone()).await;
+        assert_eq!(fired, Ok(vec![DEAD]));
+    });
+}
