@@ -189,6 +189,25 @@ impl Trial<'_> {
         }
     }
 
+    /// Members delete their earlier data at different times, so a majority can come to have more room than a larger volume.
+    fn notice_freed_space(&self) {
+        let (world, nodes) = (self.world, self.world.nodes());
+        let present = |node: &Node| measure(world, *node).unwrap_or(AMPLE_BYTES);
+        let of_majority = least_of_majority(nodes.iter().map(present).collect());
+        for node in nodes {
+            if of_majority.saturating_sub(present(&node)) < SMALL_BYTES {
+                continue;
+            }
+            world.with(node, |it| {
+                if let Some(volume) = it.volume.as_mut().filter(|it| !it.may_overflow) {
+                    volume.may_overflow = true;
+                    it.disk_faults += 1;
+                    it.had_disk_error = true;
+                }
+            });
+        }
+    }
+
     /// Whether a write may be refused for which a volume with `needed_bytes` has room.
     fn may_refuse(&self, needed_bytes: u64) -> bool {
         let is_short = |node| free_bytes_of(self.world, node) < needed_bytes;
@@ -246,6 +265,7 @@ impl Trial<'_> {
         let pause = Duration::from_millis(PAUSES_MS[rng.usize(0..PAUSES_MS.len())]);
         let (mut key, mut refusals) = (1, 0);
         while (key * VALUE_BYTES) as u64 <= target + EXCESS_BYTES && refusals < REFUSALS_MAX {
+            self.notice_freed_space();
             let mut nodes = world.nodes();
             rng.shuffle(&mut nodes);
             let write = || self.write(&nodes, key, VALUE_BYTES);

@@ -15,7 +15,12 @@ use tonic::{Code, Status};
 const VALUE_BYTES: usize = 1 << 20;
 
 async fn put(key: usize) -> Result<(), Status> {
+    put_with_lease(key, 0).await
+}
+
+async fn put_with_lease(key: usize, lease: i64) -> Result<(), Status> {
     let put = pb::PutRequest {
+        lease,
         key: key.to_string().into(),
         value: vec![1; VALUE_BYTES].into(),
         ..Default::default()
@@ -108,6 +113,34 @@ fn every_member_accepts_puts_while_a_majority_has_room_and_no_longer() {
         short.call("kv/deleterange", key).await;
         // A load balancer still sends reads and deletions to the member that has room.
         assert!(Client(leader, "").get("/health").await.contains("true"));
+        members.iter_mut().for_each(kill);
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn a_follower_gives_up_its_log_before_the_majority_fills_its_disk() {
+    simulate(1, async || {
+        // A member adapts its margins and the length of its files to its volume when it starts.
+        let hosts = [1, 2, 3].map(host);
+        hosts.iter().for_each(|it| it.limit_disk(Some(64 << 20)));
+        let mut members = [1, 2, 3].map(|it| start_on_host(it, 3));
+        let small = [2, 3][usize::from(Client(1, "").leader().await == 2)];
+        hosts.iter().for_each(|it| it.limit_disk(None));
+        // A put for a lease that does not exist takes room in the log only.
+        for _ in 0..20 {
+            let refusal = put_with_lease(0, 1).await.unwrap_err();
+            assert_eq!(refusal.code(), Code::NotFound, "{refusal}");
+        }
+        host(small).limit_disk(Some(16 << 20));
+        sleep(Duration::from_millis(1500)).await;
+        for key in 0..10 {
+            put(key).await.unwrap();
+            sleep(Duration::from_millis(100)).await;
+        }
+        let has_exited = members[small - 1].try_wait().unwrap().is_some();
+        assert!(!has_exited, "{}", log(small));
+        Client(small, "").put("small", "1").await;
         members.iter_mut().for_each(kill);
     });
 }

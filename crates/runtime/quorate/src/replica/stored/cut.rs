@@ -3,8 +3,8 @@
 //! Groups share the files of the node's log. So a quiet group with more than 16 MiB of log can keep eight times its own log on the
 //! disk, until the disk is short of space.
 
-use super::Ordered;
 use super::progress::Progress;
+use super::{Ordered, Store, StoredReplica};
 use crate::replica::engine::{EngineHandle, MachineView};
 use quorate_driver::Closed;
 use quorate_storage::Shortage;
@@ -23,6 +23,32 @@ const UNCOMMITTED_MAX: u64 = 4096;
 
 /// The pause between two attempts. A leader refuses to copy a marker while it sends one.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// The least interval between two comparisons of the log's length with the free space.
+const COMPARE_EVERY: Duration = Duration::from_millis(100);
+
+/// A shorter log is not worth a marker, which has up to 2.6 MB.
+const CROWDING_BYTES_MIN: u64 = 4 << 20;
+
+/// Cuts a follower's log early if it is longer than the space that is left for writes. The majority does not wait for this
+/// member, so it could otherwise fill a disk that is mostly log. A leader keeps its log for slow followers until it is short,
+/// and then hands over.
+pub(super) async fn hurry_when_crowded<S: Store>(replica: &StoredReplica<S>) -> Infallible {
+    let (copy, room) = (&replica.0.copy, replica.node().room(None));
+    loop {
+        let applied = copy.progress.applied().unwrap_or_default();
+        let log_bytes = copy.progress.look(|applier| applier.log_bytes());
+        if log_bytes >= CROWDING_BYTES_MIN
+            && room.is_crowded(log_bytes)
+            && replica.log().0.shared.leader() != Some(replica.id())
+        {
+            copy.progress.change(|state| state.applier.hurry_cut());
+        }
+        sleep(COMPARE_EVERY).await;
+        // An error means that the replica stops, which ends this task.
+        drop(copy.changed(applied).await);
+    }
+}
 
 fn uncommitted(machine: MachineView<'_, Ordered>) -> u64 {
     machine.last_index.0.saturating_sub(machine.commit.0)

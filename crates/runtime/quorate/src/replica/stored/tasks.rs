@@ -62,6 +62,7 @@ impl<S: Store> StoredReplica<S> {
                 () = replica.negotiate_versions() => {}
                 never = replica.report_down(group) => match never {},
                 never = export::keep_room(&replica) => match never {},
+                never = cut::hurry_when_crowded(&replica) => match never {},
                 never = rounds => match never {},
                 never = repair_in_minority(&replica) => match never {},
             }
