@@ -18,11 +18,17 @@ const ADMITTED_BETWEEN_MAX: u64 = 64;
 /// The overload has ended, and the patience is forgotten, after this time without a refusal.
 const KEPT: Duration = Duration::from_secs(10);
 
+/// The patience is also forgotten after this multiple of itself. Nobody times out in a short queue, so the refusals would otherwise
+/// outlast an impatient client for as long as patient ones keep the leader busy. Learning it again wastes a timeout or two.
+const LIFETIME_TIMEOUTS: u32 = 40;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Patience {
     row: Row,
     learned: Duration,
     expires_at: Duration,
+    /// Refusals do not postpone the expiry beyond this time.
+    lifetime_end: Duration,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -58,6 +64,7 @@ impl Patience {
         if self.row.timeouts == TIMEOUTS {
             self.learned = std::mem::take(&mut self.row).longest;
             self.expires_at = now + KEPT;
+            self.lifetime_end = now + self.learned * LIFETIME_TIMEOUTS;
         }
     }
 
@@ -66,7 +73,7 @@ impl Patience {
     pub(crate) fn refuses(&mut self, wait: Duration, now: Duration) -> bool {
         let refuses = now < self.expires_at && wait > self.learned - self.learned / 3;
         if refuses {
-            self.expires_at = now + KEPT;
+            self.expires_at = self.lifetime_end.min(now + KEPT);
         }
         refuses
     }

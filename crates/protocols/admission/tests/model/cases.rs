@@ -57,3 +57,11 @@ fn refusals_spare_essential_commands_and_end_with_the_overload() {
     assert_eq!(admission.offer(false, 21 * SECOND), Verdict::Refuse);
     assert_eq!(admission.offer(false, 31 * SECOND), Verdict::Wait);
 }
+
+#[test]
+fn refusals_end_after_forty_timeouts_in_which_nobody_has_given_up() {
+    // The third caller gives up after 3.4 seconds.
+    let mut admission = after_timeouts([0, 2, 4], 3 * SECOND);
+    let end = (4..200_u32).find(|it| admission.offer(false, SECOND * *it) == Verdict::Wait);
+    assert_eq!(end, Some(124));
+}
