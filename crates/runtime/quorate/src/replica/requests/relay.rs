@@ -236,6 +236,7 @@ where
             relay: self,
             request: command.request(),
             state: State::Outside,
+            is_repetition: false,
             taken,
         };
         // The receiver is dropped before the place, which withdraws only a command that nobody awaits.
@@ -279,7 +280,7 @@ where
             let own = leader == self.0.transport.me();
             let context = span.attempt(&shared.spans, leader);
             // After an attempt that may take effect, a refusal would leave the outcome unknown.
-            let is_essential = before || matches!(terms, Terms::Essential);
+            let is_essential = before || place.is_repetition || matches!(terms, Terms::Essential);
             match own {
                 true => self
                     .submit_in_turn(command.clone(), leader, true, is_essential, &span)
@@ -586,6 +587,8 @@ struct Place<'a, S: StateMachine<Command: Wire, Query: Wire>> {
     relay: &'a Relay<S>,
     request: Request,
     state: State,
+    /// Whether an earlier call had left the same request pending, for example in the log.
+    is_repetition: bool,
     /// See [`Relay::settle`].
     taken: &'a mut bool,
 }
@@ -612,7 +615,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Place<'_, S> {
     ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
         let waiting = &self.relay.shared().waiting;
         let entered = waiting.enter_with(self.request, bytes, Some(reminder), may_be_taken)?;
-        self.state = State::Entered;
+        (self.state, self.is_repetition) = (State::Entered, !entered.new);
         Ok(entered.answer)
     }
 }

@@ -86,6 +86,33 @@ fn an_overloaded_store_answers_or_refuses_long_commands() {
     });
 }
 
+#[uses_simulation]
+#[test]
+fn the_retry_of_a_command_in_the_log_is_not_refused() {
+    simulate(1, async || {
+        let cluster = in_memory(Tuning::default()).await;
+        let (leader, _) = roles(&cluster).await;
+        let (replica, callers) = (&cluster[leader], [Caller::of(&cluster[leader])]);
+        let session = replica.new_session().await.unwrap();
+        let attempt = || Box::pin(replica.apply_in(session, 1, Command::Work { ms: 400 }));
+        let _earlier = call_for(15, &callers).await;
+        // After a second, an accepted command has left the queue, but is not applied yet.
+        let mut first = attempt();
+        while let Ok(result) = timeout(SECOND, &mut first).await {
+            assert_eq!(result.err(), Some(RequestError::Busy));
+            sleep(SECOND / 20).await;
+            first = attempt();
+        }
+        let mut burst = JoinSet::new();
+        for _ in 0..30 {
+            burst.spawn_boxed(callers[0].apply(Command::Work { ms: 100 }));
+        }
+        sleep(SECOND / 1000).await;
+        drop(first);
+        assert_eq!(attempt().await.err(), None);
+    });
+}
+
 /// Each caller renews two leases, and retries after refusals and timeouts. The result ends that when it is dropped.
 async fn renew_among_timeouts(callers: &[Caller]) -> (JoinSet<()>, Calls) {
     let mut holders = JoinSet::new();
