@@ -84,9 +84,8 @@ impl Leases {
             };
             let token = first_token(clock_us(), None);
             let raise = Extension::Raise { revision, token };
-            replica
-                .apply(raise.into_command(WriteOptions::default()))
-                .await?;
+            let raise = raise.into_command(WriteOptions::default());
+            replica.apply_on(Terms::Essential, raise).await?;
             *raised_in = Some(status.term);
         }
         Ok(())
@@ -102,7 +101,7 @@ impl Leases {
         let command = Extension::Claim(checkpoint).into_command(WriteOptions::default());
         let replica = replica.clone();
         Some(task::spawn(async move {
-            if let Err(error) = replica.apply(command).await {
+            if let Err(error) = replica.apply_on(Terms::Essential, command).await {
                 tracing::debug!(%error, "a checkpoint of leases failed; the next one replaces it");
             }
         }))
@@ -164,7 +163,9 @@ impl Leases {
                     reign: begun.1,
                 };
                 task::spawn_for_request(async move {
-                    if replica.apply(Command::Claim(expire)).await.is_err() {
+                    // Clients would take the room in an overloaded leader's queue before each retry.
+                    let expired = replica.apply_on(Terms::Essential, Command::Claim(expire));
+                    if expired.await.is_err() {
                         tracker.lock().put_back(lease);
                     }
                 });
@@ -176,7 +177,8 @@ impl Leases {
 /// Says in the log that this leader keeps the time. The log may have the entry of another leader by the time that this one is
 /// there; it is then begun anew.
 async fn begin(replica: &Replica<Map>) -> Option<u64> {
-    replica.apply(Command::Claim(Change::Reign)).await.ok()?;
+    let reign = Command::Claim(Change::Reign);
+    replica.apply_on(Terms::Essential, reign).await.ok()?;
     let (map, _) = replica.state().await.ok()?;
     Some(map.claims().leader_epoch())
 }
