@@ -26,6 +26,7 @@ mod identity;
 mod lifecycle;
 mod members;
 mod memory;
+mod modes;
 mod options;
 mod probes;
 mod protocols;
@@ -310,6 +311,7 @@ impl Node {
         let failure = Arc::<Failure>::default();
         let log_options = space::fit_to_disk(failure.log_options(), &dir);
         let (log, damage) = RecordLog::open_or_salvage(&dir, log_options, disk)?;
+        modes::restrict(&dir);
         let address = members::own_address(&options, network.tls.as_ref());
         let identity = identity::start(&options, address)?;
         let node = Self::with(listener, options, network, log, failure, identity)?;

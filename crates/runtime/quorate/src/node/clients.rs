@@ -61,8 +61,9 @@ pub async fn serve_clients_with(
     // A browser speaks HTTP/2 only over TLS, where the certificate rules out other names.
     let hosts = http1.unwrap_or(Hosts::Any).or_any_if(tls.is_some());
     let guard = PageGuard::of_listener(listener.local_addr(), hosts);
-    // The second router costs each call several allocations, which a port for gRPC clients is spared.
-    let services = if has_http_routes || accepts_http1 {
+    // The second router costs each call several allocations, so a port that no browser can reach omits it. With TLS, a page can
+    // post a gRPC message as a form, because tonic ignores the content type.
+    let services = if has_http_routes || accepts_http1 || tls.is_some() {
         let outer = Routes::default().into_axum_router();
         Routes::from(outer.fallback_service(PlainHttp(services.prepare(), guard)))
     } else {

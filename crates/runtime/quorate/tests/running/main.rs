@@ -9,6 +9,7 @@ mod matrix;
 mod application;
 mod back_pressure;
 mod checksums;
+mod exposure;
 mod failure_detection;
 mod fence;
 mod fitness;
