@@ -25,7 +25,7 @@ pub enum ClientError {
     /// An endpoint is not `host:port` or has the wrong scheme, or no endpoint was given.
     #[error("the endpoint {endpoint:?} cannot be used: {reason}")]
     Endpoint {
-        /// The endpoint as it was given.
+        /// The endpoint, without the parts that may hold a secret.
         endpoint: String,
         /// The reason why it cannot be used.
         reason: String,

@@ -8,6 +8,7 @@ use attempts::Attempts;
 use parking_lot::Mutex;
 use quorate_process::child_span;
 use quorate_process::deadline::Deadline;
+use quorate_process::secrets::public_url;
 use quorate_process::spans::{self, CANCELLED, Fallible};
 use quorate_tls::{HandshakeError, SPEAKS_TLS, Tls};
 use rand::Rng;
@@ -133,7 +134,7 @@ impl<S: Clone> Members<S> {
             let endpoint = endpoint.into();
             let address = address(&endpoint, known.credentials.tls.is_some());
             let address = address.map_err(|reason| ClientError::Endpoint {
-                endpoint: endpoint.clone(),
+                endpoint: public_url(&endpoint),
                 reason: reason.to_owned(),
             })?;
             known.index(address)?;
@@ -333,7 +334,7 @@ impl<S> Known<S> {
             return Ok(index);
         }
         let refused = |reason: String| ClientError::Endpoint {
-            endpoint: address.to_owned(),
+            endpoint: public_url(address),
             reason,
         };
         if self.members.len() >= MEMBERS_MAX {
@@ -376,8 +377,12 @@ impl<S> Known<S> {
 ///
 /// # Errors
 ///
-/// If the scheme does not fit: `https://` needs TLS, and `http://` must be without.
+/// If the scheme does not fit: `https://` needs TLS, and `http://` must be without. Also if the endpoint has a user or a query,
+/// which would never be sent, but would appear in every message about the member.
 pub fn address(endpoint: &str, by_tls: bool) -> Result<&str, &'static str> {
+    if endpoint.contains(['@', '?']) {
+        return Err("an address has no user, password or query");
+    }
     match endpoint.split_once("://") {
         Some(("https", _)) if !by_tls => {
             Err("https needs the CA of the members' certificates (--tls-ca)")

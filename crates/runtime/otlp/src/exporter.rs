@@ -16,6 +16,7 @@ use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 use percent_encoding::percent_decode_str;
 use prost::Message;
 use quorate_http_client::HttpClient;
+use quorate_process::secrets::{public_url, quotable_secrets};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, thread};
@@ -90,9 +91,7 @@ impl Exporter {
         // OpenTelemetry's errors quote the endpoint.
         let whole = endpoint.clone().filter(|it| !it.is_empty());
         let public = |error: opentelemetry_otlp::ExporterBuildError| match &whole {
-            Some(url) => {
-                (error.to_string()).replace(url, &quorate_process::secrets::public_url(url))
-            }
+            Some(url) => (error.to_string()).replace(url, &public_url(url)),
             None => error.to_string(),
         };
         // Only the timeout ends the retries. By default they last a second, which is too short for a backend's restart.
@@ -276,9 +275,11 @@ impl opentelemetry_http::HttpClient for Http {
             Ok(answer) => (0, answer.status.to_string()),
             Err(error) => (0, error.to_string()),
         };
-        // The query of the URL can contain secrets.
+        // The query and a long path can contain secrets.
         let address = uri.authority().map_or("", |it| it.as_str());
-        let reason = format!("{address}{}: {result}", uri.path());
+        let is_plain = quotable_secrets(uri.path()).next().is_none();
+        let path = if is_plain { uri.path() } else { "" };
+        let reason = format!("{address}{path}: {result}");
         if let Ok(mut last) = self.1.lock() {
             *last = Some(Loss { spans, reason });
         }

@@ -9,6 +9,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use quorate::protocol::transport::Gathering;
 use quorate_client::{Channel, Credentials};
+use quorate_process::secrets::public_url;
 use quorate_tool_support::{Failure, TlsArgs};
 use tokio::net::TcpStream;
 use tonic::Status;
@@ -58,7 +59,8 @@ pub(super) fn open(endpoints: &[String], tls: &TlsArgs) -> Result<Vec<Endpoint>,
     let credentials = tls.credentials()?;
     let endpoints = endpoints.iter().map(|endpoint| {
         let address = quorate_client::address(endpoint, credentials.tls.is_some());
-        let address = address.map_err(|why| Failure::usage(format!("{endpoint}: {why}")))?;
+        let shown = public_url(endpoint);
+        let address = address.map_err(|why| Failure::usage(format!("{shown}: {why}")))?;
         Ok(Endpoint {
             address: address.trim_end_matches('/').to_owned(),
             credentials: credentials.clone(),

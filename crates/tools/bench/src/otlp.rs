@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use quorate_process::secrets::public_url;
 use quorate_tool_support::{Failure, Outcome, Runtime};
 use serde::Serialize;
 use tokio::task::JoinSet;
@@ -148,11 +149,11 @@ fn parse_rate(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Reads `host:port` or `http://host:port`.
-fn parse_plain(text: &str) -> Result<Uri, String> {
+/// Reads `host:port` or `http://host:port`. A user and a password are dropped, because the report names the endpoint.
+pub(super) fn parse_plain(text: &str) -> Result<Uri, String> {
     let uri = parse_uri(text)?;
     match uri.scheme_str() {
-        Some("http") => Ok(uri),
+        Some("http") => parse_uri(&public_url(text)),
         _ => Err("only plain http:// is supported".into()),
     }
 }

@@ -89,6 +89,20 @@ fn a_wrong_endpoint_is_told_what_is_wrong() {
 }
 
 #[test]
+fn a_password_in_an_endpoint_is_refused_and_not_quoted() {
+    let args = parse("--target etcd --endpoints http://user:horse@127.0.0.1:1").unwrap();
+    let refused = endpoint::open(&args.load.endpoints, &args.load.tls).err();
+    let said = refused.unwrap().to_string();
+    assert!(said.contains(":1") && !said.contains("horse"), "{said}");
+}
+
+#[test]
+fn a_password_in_an_otlp_endpoint_is_dropped() {
+    let uri = crate::otlp::parse_plain("http://user:horse@127.0.0.1:1").unwrap();
+    assert_eq!(uri.to_string(), "http://127.0.0.1:1/");
+}
+
+#[test]
 fn https_needs_a_ca() {
     let args = parse("--target etcd --endpoints https://127.0.0.1:2379").unwrap();
     let refused = endpoint::open(&args.load.endpoints, &args.load.tls).err();

@@ -67,9 +67,12 @@ async fn the_rejected_spans_of_a_partial_success_count_as_dropped() {
     let backend = axum::Router::new().fallback(async move |_: axum::body::Bytes| answer);
     quorate::task::spawn_in_test(axum::serve(listener, backend).into_future());
 
-    let (cluster, leader) = read_once(&address, "http/protobuf", &[]).await;
+    let with_token = format!("{address}/horse");
+    let (cluster, leader) = read_once(&with_token, "http/protobuf", &[]).await;
     assert_eq!(exported_and_dropped(&cluster, leader).await, [2, 1]);
     cluster.says(leader, "1 rejected: \"over quota\"").await;
+    let log = cluster.log(leader);
+    assert!(!log.contains("horse"), "{log}");
     cluster.finish().await;
 }
 

@@ -8,6 +8,7 @@ use clap::Args;
 use http::{Request, StatusCode, Uri, header};
 use prost::Message;
 use quorate_http_client::{Answer, HttpClient};
+use quorate_process::secrets::public_url;
 use quorate_tool_support::{Failure, Outcome, TlsArgs};
 use quorate_trace::wire::{Batch, Span, encode};
 
@@ -119,14 +120,15 @@ pub(super) fn parts<'p, 's>(spans: &'p [Span<'s>]) -> impl Iterator<Item = &'p [
 
 /// Sends a request until it is taken; returns how many of its spans were refused.
 pub(super) async fn send(client: &HttpClient, url: &str, body: Bytes) -> Result<u64, Failure> {
+    let shown = public_url(url);
     let mut attempt = 0;
     loop {
         attempt += 1;
         let request = Request::post(url).header(header::CONTENT_TYPE, "application/x-protobuf");
         let request = request.body(body.clone());
-        let request = request.map_err(|error| Failure::usage(format!("{url}: {error}")))?;
+        let request = request.map_err(|error| Failure::usage(format!("{shown}: {error}")))?;
         let answer = client.send(request).await;
-        let answer = answer.map_err(|error| Failure::Cluster(format!("{url}: {error}")))?;
+        let answer = answer.map_err(|error| Failure::Cluster(format!("{shown}: {error}")))?;
         let is_busy = matches!(
             answer.status,
             StatusCode::TOO_MANY_REQUESTS
@@ -143,7 +145,7 @@ pub(super) async fn send(client: &HttpClient, url: &str, body: Bytes) -> Result<
             status => {
                 let said = RpcStatus::decode(answer.body).unwrap_or_default().message;
                 return Err(Failure::Cluster(format!(
-                    "{url}: {status} {}",
+                    "{shown}: {status} {}",
                     plain(&said)
                 )));
             }

@@ -541,11 +541,12 @@ async fn an_import_waits_for_a_busy_collector_and_counts_what_it_refuses() {
         2
     );
     assert_eq!(taken.load(Ordering::Relaxed), spans.len());
-    let wrong = url.replace("/v1/traces", "/v2");
+    let wrong = url.replace("/v1/traces", "/horse");
     let failure = import::send(&client, &wrong, encode(&spans))
         .await
         .unwrap_err();
     assert!(failure.to_string().contains("404"), "{failure}");
+    assert!(!failure.to_string().contains("horse"), "{failure}");
 }
 
 #[test]

@@ -253,3 +253,16 @@ async fn addresses_are_checked() {
     }
     assert!(Members::new([""; 0], Grpc::new).is_err());
 }
+
+#[tokio::test]
+async fn secrets_in_an_endpoint_are_refused_and_not_quoted() {
+    for endpoint in [
+        "http://user:horse@127.0.0.1:1",
+        "127.0.0.1:1?key=horse",
+        "127.0.0.1:1/horse",
+    ] {
+        let refused = Members::new([endpoint], Grpc::new).err();
+        let said = refused.expect(endpoint).to_string();
+        assert!(said.contains(":1") && !said.contains("horse"), "{said}");
+    }
+}
