@@ -30,7 +30,7 @@ enum Task {
     Node {
         #[arg(value_parser = clap::value_parser!(u32).range(1..=3))]
         id: u32,
-        /// The addresses of the three servers.
+        /// The addresses of the three servers, on loopback.
         #[arg(long, num_args = SERVERS, default_values = ["127.0.0.1:7201", "127.0.0.1:7202", "127.0.0.1:7203"])]
         peers: Vec<String>,
         /// The directory in which each server has a directory of its own.

@@ -1,6 +1,7 @@
 //! Starts one member of one of three programs: `three-protocols set|decide|raft MEMBER DIRECTORY ADDRESS...`.
 //!
-//! The addresses are those of members 1, 2 and so on. A member takes commands from standard input, and exits when that ends.
+//! The addresses are those of members 1, 2 and so on, and `set` and `decide` accept only loopback. A member takes commands from
+//! standard input, and exits when that ends.
 
 mod decide;
 mod files;
