@@ -6,7 +6,7 @@ use quorate::{Node, NodeId, NodeOptions};
 use quorate_certificates::{Authority, Issued};
 use quorate_tests::cluster::{Cluster, Setup};
 use quorate_tests::collector::Collector;
-use quorate_tests::simulated;
+use quorate_tests::{http, simulated};
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
@@ -78,6 +78,26 @@ async fn members_beyond_loopback_need_authentication_or_plain_text() {
     }
     let client = cluster.retrying_client();
     client.put("colour", "blue").await.unwrap();
+    cluster.finish().await;
+}
+
+#[simulated]
+async fn metrics_on_loopback_are_not_served_under_a_public_name() {
+    let mut cluster = Cluster::create(Setup::default());
+    let [[address, _]] = cluster.more_addresses::<1>();
+    cluster.write_config(1, |config| format!("metrics = {address:?}\n{config}"));
+    for id in cluster.ids() {
+        cluster.start_member(id);
+    }
+    cluster.says(1, "is ready").await;
+    let get = |host: &str| {
+        let request = http::agent().get(format!("http://{address}/metrics"));
+        request.header("host", host).call().map(drop)
+    };
+    get("localhost").unwrap();
+    let refused = get("page.example");
+    let is_forbidden = matches!(refused, Err(ureq::Error::StatusCode(403)));
+    assert!(is_forbidden, "{refused:?}");
     cluster.finish().await;
 }
 

@@ -60,18 +60,22 @@ fn status(address: SocketAddr, line: &str, headers: &str) -> String {
     response[9..12].to_owned()
 }
 
+fn assert_refuses_pages(address: SocketAddr, post: &str) {
+    assert_eq!(status(address, "GET /", "Host: page.example"), "403");
+    let from = |origin: &str| format!("Host: localhost:1\r\nOrigin: http://{origin}");
+    assert_eq!(status(address, post, &from("page.example")), "403");
+    assert_eq!(status(address, post, &from("localhost:1")), "200");
+}
+
 #[test]
-fn both_explorers_refuse_the_pages_of_other_sites() {
-    let ours = serve(|| vec![Explorable::new(Toy::<Inert>::new(1))]);
-    for (address, post) in [
-        (ours, "POST /state"),
-        (serve_in_stateright(), "POST /.runtocompletion"),
-    ] {
-        assert_eq!(status(address, "GET /", "Host: page.example"), "403");
-        let from = |origin| format!("Host: localhost:1\r\nOrigin: http://{origin}");
-        assert_eq!(status(address, post, &from("page.example")), "403");
-        assert_eq!(status(address, post, &from("localhost:1")), "200");
-    }
+fn our_explorer_refuses_the_pages_of_other_sites() {
+    let address = serve(|| vec![Explorable::new(Toy::<Inert>::new(1))]);
+    assert_refuses_pages(address, "POST /state");
+}
+
+#[test]
+fn the_explorer_of_stateright_refuses_the_pages_of_other_sites() {
+    assert_refuses_pages(serve_in_stateright(), "POST /.runtocompletion");
 }
 
 #[test]

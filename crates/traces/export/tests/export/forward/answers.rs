@@ -187,6 +187,25 @@ async fn what_answers_must_speak_grpc() {
     );
 }
 
+fn assert_refused_without_token(endpoint: &str) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = config(endpoint.to_owned(), Protocol::Grpc);
+    let opened = Forwarder::open(dir.path(), config, &Handle::current()).map(drop);
+    let error = opened.expect_err("the endpoint is refused");
+    assert!(matches!(error, ForwardError::Endpoint { .. }), "{error}");
+    assert!(!error.to_string().contains("token"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_with_a_password_is_refused() {
+    assert_refused_without_token("http://user:token@127.0.0.1:4317");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_whose_query_would_be_dropped_is_refused() {
+    assert_refused_without_token("http://127.0.0.1:4317?key=token");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_configuration_that_cannot_work_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -199,14 +218,7 @@ async fn a_configuration_that_cannot_work_is_refused() {
         Forwarder::open(dir.path(), config, &Handle::current()).map(drop)
     };
     let plain = ("x-tenant", "acme");
-    for endpoint in [
-        "",
-        "127.0.0.1:4317",
-        "ftp://localhost/token",
-        "http://a b",
-        "http://user:token@127.0.0.1:4317",
-        "http://127.0.0.1:4317?key=token",
-    ] {
+    for endpoint in ["", "127.0.0.1:4317", "ftp://localhost/token", "http://a b"] {
         let error = opened(endpoint, plain).unwrap_err();
         assert!(!error.to_string().contains("token"), "{error}");
         assert!(
