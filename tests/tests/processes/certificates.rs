@@ -362,3 +362,28 @@ fn collectors_that_the_configuration_does_not_list_get_folders_and_renewals() {
     assert!(operator.files()[file] != before[file] && operator.is_for(file, "c2"));
     assert!(operator.files().keys().eq(before.keys()));
 }
+
+#[test]
+fn a_later_member_gets_the_hosts_that_all_others_have() {
+    let operator = Operator::new();
+    operator.issue(MEMBERS, "--host all.example");
+    let fourth = "4 = { peer = '10.0.0.4:7101', client = '10.0.0.4:7201' }";
+    operator.issue(&format!("{MEMBERS}{fourth}"), "");
+    assert!(operator.is_for("member-4/server.crt", "all.example"));
+    assert!(!operator.is_for("member-4/server.crt", "one.example"));
+    assert!(!operator.is_for("member-4/peer.crt", "all.example"));
+}
+
+#[test]
+fn a_folder_is_renewed_only_by_an_authority_that_it_trusts() {
+    let [operator, other] = [Operator::new(), Operator::new()];
+    operator.issue(MEMBERS, "");
+    other.issue(MEMBERS, "");
+    for file in ["authority/clients.crt", "authority/clients.key"] {
+        fs::copy(other.path(file), operator.path(file)).unwrap();
+    }
+    operator.refused(MEMBERS, "--renew member-1", "lacks the CA");
+    let both = [&operator, &other].map(|it| it.files()["member-1/ca.crt"].clone());
+    fs::write(operator.path("member-1/ca.crt"), both.concat()).unwrap();
+    operator.issue(MEMBERS, "--renew member-1");
+}

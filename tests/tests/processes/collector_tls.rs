@@ -187,3 +187,23 @@ async fn a_certificate_that_expires_is_a_finding() {
     tokio::time::sleep(LIFETIME).await;
     assert!(findings().contains("certificate_expired"), "{}", findings());
 }
+
+#[simulated]
+async fn a_renewal_that_cannot_be_used_is_a_finding_until_it_is_corrected() {
+    let (dir, now) = (TempDir::new().unwrap(), SystemTime::now());
+    let (ca, day) = (Authority::new(dir.path(), "ca"), Duration::from_hours(24));
+    let own = ca.issue_valid("own", &["127.0.0.1"], now - day, now + 300 * day);
+    let collector = Collector::with(&section("clients", &own)).await;
+    let findings = || collector.json("/api/quorate/findings").unwrap().to_string();
+    let certificate = std::fs::read(&own.cert).unwrap();
+    for (length, is_found) in [(100, true), (certificate.len(), false)] {
+        std::fs::write(&own.cert, &certificate[..length]).unwrap();
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        let findings = findings();
+        assert_eq!(
+            findings.contains("certificate_unusable"),
+            is_found,
+            "{findings}"
+        );
+    }
+}

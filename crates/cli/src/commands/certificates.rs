@@ -48,7 +48,7 @@ pub(crate) struct CertificatesArgs {
     node: Vec<String>,
 
     /// A further DNS name or IP address at which clients reach the servers, such as that of a load balancer. It is added to
-    /// the certificates that this call creates or renews. May repeat.
+    /// the certificates that this call creates or renews. A later server inherits a host that all others have. May repeat.
     #[arg(long, value_name = "HOST", value_delimiter = ',', value_parser = parse_host)]
     host: Vec<String>,
 
@@ -156,9 +156,12 @@ impl CertificatesArgs {
         for name in renewed {
             wanted.entry(name.clone()).or_default();
         }
-        let mut served = BTreeSet::new();
-        for (name, folder) in wanted {
+        let (mut served, shared) = (BTreeSet::new(), shared_hosts(directory, &existing)?);
+        for (name, mut folder) in wanted {
             if !existing.contains(&name) {
+                if let Some(hosts) = folder.get_mut(&Role::Server) {
+                    hosts.extend(shared.iter().cloned());
+                }
                 changes.push(self.issue(authorities, name, folder, None)?);
                 continue;
             }
@@ -259,7 +262,10 @@ impl CertificatesArgs {
             }
             let authority = authorities.of(role);
             let key = match keys {
-                Some(directory) => authority::read_key(directory, &name, &role.key_file())?,
+                Some(directory) => {
+                    authority.check_trusted(directory, &name, role.ca_file())?;
+                    authority::read_key(directory, &name, &role.key_file())?
+                }
                 None => {
                     let key = authority::new_key()?;
                     files.insert(role.key_file(), key.serialize_pem());
@@ -351,6 +357,20 @@ fn read_folder(directory: &Directory, name: &str) -> Result<Folder, Failure> {
         Ok((*role, hosts))
     };
     roles.iter().map(read).collect()
+}
+
+/// The hosts that several `existing` servers all have, such as that of a load balancer.
+fn shared_hosts(
+    directory: &Directory,
+    existing: &BTreeSet<String>,
+) -> Result<BTreeSet<String>, Failure> {
+    let mut each = Vec::new();
+    for name in existing.iter().filter(|name| is_server(name)) {
+        each.extend(read_folder(directory, name)?.remove(&Role::Server));
+    }
+    let mut shared = each.pop().unwrap_or_default();
+    shared.retain(|host| !each.is_empty() && each.iter().all(|hosts| hosts.contains(host)));
+    Ok(shared)
 }
 
 /// The sections that make a server use its folder. They are the same for all servers.

@@ -35,6 +35,8 @@ pub(crate) struct Latest {
     seen: Mutex<Result<Contents, TlsError>>,
     /// The time from which on they are valid, if it is yet to come.
     valid_from: Mutex<Option<SystemTime>>,
+    /// Why the contents that were read last are not in use.
+    pub(crate) refusal: Mutex<Option<TlsError>>,
     /// The name that the own certificate has to be for.
     pub(crate) name: OnceLock<String>,
     /// The time of the last warning about a handshake.
@@ -67,6 +69,7 @@ impl Latest {
             checked: Mutex::new(Instant::now()),
             seen: Mutex::new(Ok(contents)),
             valid_from: Mutex::default(),
+            refusal: Mutex::default(),
             name: OnceLock::new(),
             warned: Mutex::default(),
         })
@@ -113,6 +116,7 @@ impl Latest {
         };
         let made = made.and_then(|material| self.succeeds(material, now));
         *seen = read;
+        *self.refusal.lock() = made.as_ref().err().cloned();
         match made {
             Ok(material) => {
                 warn_if_foreign(&material, own, self.usage);

@@ -176,7 +176,8 @@ impl Tls {
         self.0.get().validities.clone()
     }
 
-    /// The certificates in use by any of `all` that have expired or soon will. A file that several use is listed once.
+    /// The certificates in use by any of `all` that have expired, soon will, or have an unusable replacement. A file that several
+    /// use is listed once.
     #[doc(hidden)]
     pub fn expiries(all: &[&Tls]) -> Vec<Expiry> {
         let (now, mut expiries) = (SystemTime::now(), Vec::new());
@@ -185,6 +186,12 @@ impl Tls {
                 let expiry = validity.expiry(now);
                 expiries.extend(expiry.filter(|it| !expiries.contains(it)));
             }
+            let refusal = tls.0.refusal.lock().as_ref().map(|error| {
+                let why =
+                    format!("changed TLS files cannot be used, so a restart may fail: {error}");
+                Expiry::Unusable(why)
+            });
+            expiries.extend(refusal.filter(|it| !expiries.contains(it)));
         }
         expiries
     }

@@ -78,6 +78,8 @@ pub enum Expiry {
     Soon(String),
     /// The certificate has expired.
     Past(String),
+    /// Its replacement in the files cannot be used.
+    Unusable(String),
 }
 
 impl Validity {

@@ -50,6 +50,7 @@ fn own(pipeline: &Pipeline) -> Vec<Reported> {
         findings.push(match expiry {
             Expiry::Soon(text) => Finding::new("certificate_expiring", Notice, text),
             Expiry::Past(text) => Finding::new("certificate_expired", Degraded, text),
+            Expiry::Unusable(text) => Finding::new("certificate_unusable", Notice, text),
         });
     }
     if pipeline.cluster.get().is_none() {

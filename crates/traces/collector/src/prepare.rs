@@ -126,7 +126,7 @@ impl Settings {
         let all = Vec::from_iter(ports.by_port().map(|(_, tls)| tls).chain(&regions));
         let texts = Tls::expiries(&all).into_iter();
         Ok(texts
-            .map(|(Expiry::Soon(text) | Expiry::Past(text))| text)
+            .map(|(Expiry::Soon(text) | Expiry::Past(text) | Expiry::Unusable(text))| text)
             .collect())
     }
 

@@ -179,6 +179,24 @@ impl Authority {
         &self.pem
     }
 
+    /// Checks that the CA `file` of a folder has this authority, so that a renewed certificate will be accepted.
+    pub(super) fn check_trusted(
+        &self,
+        directory: &Directory,
+        folder: &str,
+        file: &str,
+    ) -> Result<(), Failure> {
+        let own = CertificateDer::from_pem_slice(self.pem.as_bytes()).ok();
+        let text = directory.read(folder, file)?;
+        if CertificateDer::pem_slice_iter(text.as_bytes()).any(|it| it.ok() == own) {
+            return Ok(());
+        }
+        let why = format!(
+            "it lacks the CA in the folder {AUTHORITY}: put the earlier folder back, or add the new CA to all CA files first"
+        );
+        Err(unusable(directory, folder, file, why))
+    }
+
     /// Returns a certificate for `key`, in PEM.
     pub(super) fn sign(
         &self,

@@ -83,6 +83,7 @@ impl Finding {
             let (kind, severity, why) = match expiry {
                 Expiry::Soon(why) => ("certificate_expiring", Severity::Notice, why),
                 Expiry::Past(why) => ("certificate_expired", Severity::Degraded, why),
+                Expiry::Unusable(why) => ("certificate_unusable", Severity::Notice, why),
             };
             Finding::new(kind, severity, format!("on member {member}, {why}"))
         };
