@@ -43,7 +43,8 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
     // After a real torn write, this file would not name that write as durable.
     fs::remove_file(cluster.data(1).join("log-end")).unwrap();
     let written = rounds(2);
-    let piece = &written[written.len() / 2..][..50];
+    // This is the header of the file's first write and a little more. Arbitrary bytes could pass for a whole, damaged write.
+    let piece = &written[69..][..24];
     let end = written.len() as u64;
     open(segment(2)).write_all_at(piece, end).unwrap();
 
