@@ -42,11 +42,10 @@ async fn a_torn_tail_is_cut_off_and_fetched_again() {
     open(segment(1)).set_len(length - 5).unwrap();
     // After a real torn write, this file would not name that write as durable.
     fs::remove_file(cluster.data(1).join("log-end")).unwrap();
-    let written = rounds(2);
-    // This is the header of the file's first write and a little more. Arbitrary bytes could pass for a whole, damaged write.
-    let piece = &written[69..][..24];
-    let end = written.len() as u64;
-    open(segment(2)).write_all_at(piece, end).unwrap();
+    // Its header names several sectors. A write within one sector cannot be torn, so the log would take it for damage.
+    let piece = [&(2048_u64 << 8).to_be_bytes()[..], &[1; 42]].concat();
+    let end = rounds(2).len() as u64;
+    open(segment(2)).write_all_at(&piece, end).unwrap();
 
     for id in cluster.ids() {
         cluster.start_member(id);
