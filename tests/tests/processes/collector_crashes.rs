@@ -178,3 +178,29 @@ async fn survives(kills: usize) {
     );
     println!("{} traces, {incomplete} of them incomplete", sent.len());
 }
+
+#[simulated]
+async fn a_failed_sync_of_an_exports_queue_loses_no_trace() {
+    let backend = Collector::start().await;
+    let sections = format!(
+        "[assembly]\nquiet = '300ms'\ndeadline = '2s'\n[forward]\nendpoint = 'http://{}'\n",
+        backend.grpc
+    );
+    let mut collector = Collector::with(&sections).await;
+    // The next sync is that of the queue, unless the collector happens to probe its disk first.
+    for trace in 1..=3 {
+        let request = spans::request("shop", vec![spans::span(trace, 1, 0)]);
+        assert_eq!(collector.send(&request).unwrap(), 200);
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        collector.host().fail_next_sync(true);
+        tokio::time::sleep(Duration::from_millis(1100)).await;
+        if collector.has_failed() {
+            assert_eq!(collector.ended().await.code, Some(74));
+            collector.run().await;
+        }
+        backend.sealed(&spans::hex(trace)).await;
+    }
+    let log = collector.log_text().unwrap();
+    let is_of_queue = |line: &str| line.contains("forward/queue") && line.contains("os error 5");
+    assert!(log.lines().any(is_of_queue), "{log}");
+}

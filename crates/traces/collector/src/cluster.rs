@@ -124,7 +124,7 @@ impl quorate_cluster::Collector for Node {
         if let Some(cluster) = pipeline.cluster.get() {
             barrier::respect_barrier(cluster, &pipeline.exports);
         }
-        let offered = pipeline.exports.offer(fragments);
+        let offered = pipeline.exports.offer(fragments)?;
         put().inspect_err(|_| {
             pipeline.metrics.store_failures.inc();
         })?;

@@ -122,8 +122,8 @@ impl Exports {
     }
 
     /// Takes what is kept of these revisions, before they are stored: after a crash between the two they are exported twice,
-    /// never not at all.
-    pub(crate) fn offer(&self, fragments: &[Fragment]) -> Offered<'_> {
+    /// never not at all. If a queue has stopped, they must not be stored, so that they are offered again after the restart.
+    pub(crate) fn offer(&self, fragments: &[Fragment]) -> Result<Offered<'_>, StoreError> {
         let sealing = self.sealing.read();
         let new = self.not_offered(fragments);
         let own = match &self.region {
@@ -132,17 +132,17 @@ impl Exports {
         };
         let own: Vec<&Fragment> = own.iter().map(Cow::as_ref).collect();
         if !own.is_empty() {
-            self.forward(&own);
+            self.forward(&own)?;
             #[cfg(feature = "parquet")]
-            self.archive(&own);
+            self.archive(&own)?;
         }
         let revisions = new.iter().map(|new| (revision(new), new.ids.len()));
         self.offered.lock().extend(revisions);
-        Offered {
+        Ok(Offered {
             exports: self,
             kept: fragments.iter().map(revision).collect(),
             _sealing: sealing,
-        }
+        })
     }
 
     /// The kept fragments that were not offered yet.
@@ -155,9 +155,9 @@ impl Exports {
         fragments.iter().filter(is_new).collect()
     }
 
-    fn forward(&self, new: &[&Fragment]) {
+    fn forward(&self, new: &[&Fragment]) -> Result<(), StoreError> {
         let Some(forwarder) = &self.forwarder else {
-            return;
+            return Ok(());
         };
         let traces: Vec<Bytes> = new.iter().map(|fragment| fragment.spans.clone()).collect();
         forwarder.take(
@@ -167,13 +167,13 @@ impl Exports {
                 let references: Vec<_> = new.iter().map(|fragment| reference(fragment)).collect();
                 forwarder.refer(&references)
             },
-        );
+        )
     }
 
     #[cfg(feature = "parquet")]
-    fn archive(&self, new: &[&Fragment]) {
+    fn archive(&self, new: &[&Fragment]) -> Result<(), StoreError> {
         let Some(archive) = &self.archive else {
-            return;
+            return Ok(());
         };
         let first_open = start_of(self.first_open_hour.load(Ordering::SeqCst));
         let sealed_at = SystemTime::now().max(first_open);
@@ -192,7 +192,7 @@ impl Exports {
                 let traces: Vec<_> = traces.iter().cloned().zip(references).collect();
                 archive.refer(&traces)
             },
-        );
+        )
     }
 
     /// The forwarder's statistics.
@@ -337,7 +337,7 @@ impl<E> Export<E> {
         traces: usize,
         offer: impl FnOnce(&E) -> Result<Durable, OfferError>,
         refer: impl FnOnce(&E) -> Result<Durable, OfferError>,
-    ) {
+    ) -> Result<(), StoreError> {
         let (name, was_late) = (self.name, self.is_late.load(Ordering::Relaxed));
         let max_wait = if was_late {
             SHORT_SYNC_TIMEOUT
@@ -355,12 +355,14 @@ impl<E> Export<E> {
                     );
                 }
             }
+            Err(OfferError::Stopped) => return Err(StoreError::Stopped),
             Err(error) => {
                 if self.missed.fetch_add(traces as u64, Ordering::Relaxed) == 0 {
                     tracing::error!(name, %error, "cannot queue traces for an export; they are in the store only");
                 }
             }
         }
+        Ok(())
     }
 }
 

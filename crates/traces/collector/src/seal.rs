@@ -393,7 +393,7 @@ fn store(
     match &lane.log {
         SpanLog::Local(_) => {
             prepared.compress_new_traces()?;
-            let offered = pipeline.exports.offer(&fragments);
+            let offered = pipeline.exports.offer(&fragments)?;
             pipeline.store.put_prepared(&prepared)?;
             offered.stored();
         }

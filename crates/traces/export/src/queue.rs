@@ -164,10 +164,6 @@ impl Queue {
             max_record_bytes: MAX_BATCH_BYTES,
             // The collector's log beside it keeps space free for both.
             spare_bytes: 0,
-            // The process goes on without the queue.
-            on_failure: Arc::new(
-                |error| tracing::error!(%error, "an export's queue has failed: the export stops until the next start"),
-            ),
             ..Options::default()
         };
         let log = RecordLog::open(dir, options, Disk::real())?;
