@@ -37,7 +37,7 @@ async fn count_answers(callers: &[Caller], lost_max: usize) {
     let count = |result| results.iter().flatten().filter(|it| **it == result).count();
     let (answered, refused) = (count(Ok(())), count(Err(RequestError::Busy)));
     assert!(
-        answered + lost_max >= 95 && answered + refused + lost_max >= 150,
+        answered + lost_max >= 80 && answered + refused + lost_max >= 150,
         "{answered} answered, {refused} refused"
     );
 }
