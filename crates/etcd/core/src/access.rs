@@ -10,6 +10,7 @@ use crate::log::{Accounts, Caller, Refusal, User};
 use crate::pb::request_op::Request;
 use crate::pb::{Permission, TxnRequest, permission};
 use crate::{Error, KeyRange, Result, View, txn};
+use bytes::Bytes;
 
 type Verdict = std::result::Result<(), Refusal>;
 
@@ -113,19 +114,21 @@ impl<'a> Access<'a> {
     /// Checks that the permissions of all the user's roles together cover `range`.
     fn permitted(self, range: &KeyRange, kind: permission::Kind) -> Verdict {
         let user = self.user().ok_or(Refusal::PermissionDenied)?;
-        let roles = user
-            .roles
-            .iter()
-            .filter_map(|it| self.accounts.roles.get(it));
-        let allows = |it: &&Permission| {
-            [kind as i32, permission::Kind::Readwrite as i32].contains(&it.perm_type)
-        };
-        let granted = roles.flat_map(|role| &role.permissions).filter(allows);
-        let granted = granted.map(|it| KeyRange::new(&it.key, &it.range_end));
-        match user.has_role(ROOT) || range.is_covered_by(granted) {
+        match user.has_role(ROOT) || range.is_covered_by(self.granted(kind)) {
             true => Ok(()),
             false => Err(Refusal::PermissionDenied),
         }
+    }
+
+    /// The ranges in which the user's roles allow this `kind` of access.
+    fn granted(self, kind: permission::Kind) -> impl Iterator<Item = KeyRange> + Clone {
+        let roles = self.user().map_or(&[][..], |user| &user.roles[..]).iter();
+        let roles = roles.filter_map(move |it| self.accounts.roles.get(it));
+        let allows = move |it: &&Permission| {
+            [kind as i32, permission::Kind::Readwrite as i32].contains(&it.perm_type)
+        };
+        let granted = roles.flat_map(|role| &role.permissions).filter(allows);
+        granted.map(|it| KeyRange::new(&it.key, &it.range_end))
     }
 
     /// Both branches need their permissions, whichever of them will run.
@@ -172,12 +175,17 @@ impl<'a> Access<'a> {
         self.use_lease(view, lease, permission::Kind::Read)
     }
 
+    /// Reads at most one key of the lease for each permission, because the other keys in its range have the same verdict.
     fn use_lease(self, view: &View<'_>, lease: i64, kind: permission::Kind) -> Result<()> {
         self.identified()?;
-        if self.administer().is_err() {
-            for key in view.keys_of(lease)? {
-                self.use_keys(&KeyRange::One(key), kind)?;
-            }
+        let mut unchecked = self.administer().is_err().then(Bytes::new);
+        while let Some(first) = unchecked
+            && let Some(key) = view.next_key_of(lease, &first)?
+        {
+            let only = KeyRange::One(key.clone());
+            self.use_keys(&only, kind)?;
+            let permission = self.granted(kind).find(|it| it.contains(&key));
+            unchecked = permission.unwrap_or(only).end();
         }
         Ok(())
     }

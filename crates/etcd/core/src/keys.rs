@@ -56,14 +56,17 @@ impl KeyRange {
         }
     }
 
-    pub(crate) fn interval(&self) -> Interval {
-        match self.clone() {
-            KeyRange::One(only) => {
-                let end = [&only[..], &[0]].concat();
-                Interval::new(only, Some(end.into()))
-            }
-            KeyRange::From(first) => Interval::new(first, None),
-            KeyRange::Between(first, end) => Interval::new(first, Some(end)),
+    /// The first key after the range, if there is one.
+    pub(crate) fn end(&self) -> Option<Bytes> {
+        match self {
+            KeyRange::One(only) => Some([&only[..], &[0]].concat().into()),
+            KeyRange::From(_) => None,
+            KeyRange::Between(_, end) => Some(end.clone()),
         }
+    }
+
+    pub(crate) fn interval(&self) -> Interval {
+        let (KeyRange::One(first) | KeyRange::From(first) | KeyRange::Between(first, _)) = self;
+        Interval::new(first.clone(), self.end())
     }
 }

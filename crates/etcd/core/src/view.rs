@@ -282,6 +282,17 @@ impl<'a> View<'a> {
         Ok(keys)
     }
 
+    /// The first key from `first` on that is attached to a lease.
+    pub(crate) fn next_key_of(&self, lease: i64, first: &[u8]) -> Result<Option<Bytes>> {
+        let (prefix, mut next) = (layout::attached(lease, &[]), None);
+        let (first, end) = (layout::attached(lease, first), layout::end_of(&prefix));
+        self.table.scan_present(&first, &end, &mut |key, _| {
+            next = Some(Bytes::copy_from_slice(&key[prefix.len()..]));
+            Ok(false)
+        })?;
+        Ok(next)
+    }
+
     pub fn accounts(&self) -> Result<Accounts> {
         let stored = self.table.get(layout::ACCOUNTS)?;
         Ok(stored.map_or(Ok(Accounts::default()), Accounts::decode)?)

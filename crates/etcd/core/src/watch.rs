@@ -7,16 +7,19 @@
 //!
 //! A watcher ends when its client loses the right to read its range, before it gets any later event.
 
+mod behind;
+
 use crate::access::{Access, cancel_reason};
 use crate::log::{Accounts, Caller};
 use crate::pb::watch_request::Request;
 use crate::pb::{Event, EventType, WatchCreateRequest, WatchResponse};
 use crate::view::Change;
 use crate::{KeyRange, Result, Revision, Slice, View, header};
+use behind::Behind;
 use bytes::Bytes;
 use prost::Message;
 use quorate_intervals::IntervalTree;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Identifies a gRPC stream, which has any number of watchers.
 pub type StreamId = u64;
@@ -89,8 +92,8 @@ pub struct Watches {
     watchers: BTreeMap<Address, Watcher>,
     /// The ranges of all watchers.
     index: IntervalTree<Address>,
-    /// The watchers that are behind. Of those with equal cursors, the first is served.
-    behind: VecDeque<Address>,
+    /// The watchers that have a cursor of their own.
+    behind: Behind,
     next_ids: BTreeMap<StreamId, i64>,
     /// The streams that have requested progress, with the revision at that time.
     progress_requests: BTreeMap<StreamId, Revision>,
@@ -109,7 +112,7 @@ impl Watches {
             sent: 0,
             watchers: BTreeMap::new(),
             index: IntervalTree::default(),
-            behind: VecDeque::new(),
+            behind: Behind::default(),
             next_ids: BTreeMap::new(),
             progress_requests: BTreeMap::new(),
             checked_at: 0,
@@ -196,7 +199,7 @@ impl Watches {
             true => (view.quiet_until(&range, first, self.slice.changes_max)).unwrap_or(first),
             false => first,
         };
-        let watcher = Watcher {
+        let mut watcher = Watcher {
             range,
             caller: access.caller.clone(),
             allowed_at: access.accounts.revision() * u64::from(access.accounts.is_enabled),
@@ -204,12 +207,13 @@ impl Watches {
             first,
             progress_min,
             previous_after: if request.prev_kv { compacted } else { i64::MAX },
-            cursor: (cursor <= self.sent).then_some(cursor),
+            cursor: None,
             wants_fragments: request.fragment,
             wants_progress: request.progress_notify,
             is_quiet: true,
         };
-        self.behind.extend(watcher.cursor.map(|_| (stream, id)));
+        let cursor = (cursor <= self.sent).then_some(cursor);
+        self.behind.set_cursor((stream, id), &mut watcher, cursor);
         self.index.insert(watcher.range.interval(), (stream, id));
         self.watchers.insert((stream, id), watcher);
     }
@@ -224,13 +228,11 @@ impl Watches {
     }
 
     fn remove(&mut self, address: Address) -> bool {
-        let Some(watcher) = self.watchers.remove(&address) else {
+        let Some(mut watcher) = self.watchers.remove(&address) else {
             return false;
         };
         self.index.remove(&watcher.range.interval(), address);
-        if watcher.cursor.is_some() {
-            self.behind.retain(|other| *other != address);
-        }
+        self.behind.set_cursor(address, &mut watcher, None);
         true
     }
 
@@ -283,7 +285,7 @@ impl Watches {
         }
     }
 
-    fn of_stream(&self, stream: StreamId) -> impl Iterator<Item = (&Address, &Watcher)> + Clone {
+    fn of_stream(&self, stream: StreamId) -> impl Iterator<Item = (&Address, &Watcher)> {
         self.watchers.range((stream, i64::MIN)..=(stream, i64::MAX))
     }
 
@@ -347,7 +349,7 @@ impl Watches {
     }
 
     fn has_more(&self, view: &View<'_>, out: &dyn Outbox) -> bool {
-        let can_catch_up = self.behind.iter().any(|(stream, _)| !out.is_full(*stream));
+        let can_catch_up = self.behind.can_catch_up(out);
         self.sent < view.summary.revision || can_catch_up
     }
 
@@ -360,8 +362,8 @@ impl Watches {
         if self.sent + 1 < swept {
             for (address, watcher) in &mut self.watchers {
                 if watcher.cursor.is_none() && watcher.first < swept {
-                    watcher.cursor = Some(watcher.first.max(self.sent + 1));
-                    self.behind.push_back(*address);
+                    let cursor = watcher.first.max(self.sent + 1);
+                    self.behind.set_cursor(*address, watcher, Some(cursor));
                 }
             }
             self.sent = swept - 1;
@@ -379,10 +381,7 @@ impl Watches {
         rank: fn(Revision) -> Revision,
         out: &mut dyn Outbox,
     ) -> Result<()> {
-        let has_room = |(stream, _): &&Address| !out.is_full(*stream);
-        let cursor = |address: &Address| Some((*address, self.watchers[address].cursor?));
-        let ready = self.behind.iter().filter(has_room).filter_map(cursor);
-        let Some((address, first)) = ready.clone().min_by_key(|(_, cursor)| rank(*cursor)) else {
+        let Some((address, first)) = self.behind.next(rank, out) else {
             return Ok(());
         };
         if first < view.summary.swept {
@@ -391,17 +390,17 @@ impl Watches {
         }
         self.stuck = Some(address);
         let (changes, covered) = view.changes(first, self.sent, self.slice)?;
-        let others = ready.filter(|(_, cursor)| (first..=covered).contains(cursor));
-        let group: BTreeSet<_> = others.map(|(other, _)| other).chain([address]).collect();
+        let others = self.behind.within(first, covered, out);
+        let group: BTreeSet<_> = others.chain([address]).collect();
         let covered = self.deliver(view, &changes, covered, Some(&group), out)?;
         self.stuck = None;
 
-        self.behind.retain(|address| !group.contains(address));
         let cursor = (covered < self.sent).then_some(covered + 1);
         for address in group {
-            let watcher = self.watchers.entry(address);
-            watcher.and_modify(|watcher| watcher.cursor = cursor.and(cursor.max(watcher.cursor)));
-            self.behind.extend(cursor.map(|_| address));
+            if let Some(watcher) = self.watchers.get_mut(&address) {
+                let cursor = cursor.and(cursor.max(watcher.cursor));
+                self.behind.set_cursor(address, watcher, cursor);
+            }
         }
         Ok(())
     }
@@ -431,8 +430,7 @@ impl Watches {
                     continue;
                 }
                 if group.is_none() && out.is_full(address.0) {
-                    watcher.cursor = Some(revision);
-                    self.behind.push_back(address);
+                    self.behind.set_cursor(address, watcher, Some(revision));
                     continue;
                 }
                 let wants_previous = revision > watcher.previous_after;
@@ -485,14 +483,16 @@ impl Watches {
     /// dropped if the stream has no watcher, or one that starts in the future.
     fn answer_progress_requests(&mut self, view: &View<'_>, out: &mut dyn Outbox) {
         for (stream, requested) in std::mem::take(&mut self.progress_requests) {
-            let mut watchers = self.of_stream(stream).map(|(_, watcher)| watcher);
-            let lowest = watchers.clone().map(|watcher| watcher.progress_min).max();
+            // This runs for every commit while the request waits, so it must not visit the stream's watchers.
+            if self.behind.has_stream(stream) || out.is_full(stream) {
+                self.progress_requests.insert(stream, requested);
+                continue;
+            }
+            let lowest = self.of_stream(stream).map(|(_, it)| it.progress_min).max();
             let Some(lowest) = lowest.filter(|it| *it <= view.summary.revision) else {
                 continue;
             };
-            let is_current = watchers.all(|watcher| watcher.cursor.is_none());
-            drop(watchers);
-            if is_current && self.sent >= lowest.max(requested) && !out.is_full(stream) {
+            if self.sent >= lowest.max(requested) {
                 out.send(stream, response(NO_WATCHER, self.sent));
             } else {
                 self.progress_requests.insert(stream, requested);

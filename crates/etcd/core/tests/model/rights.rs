@@ -57,7 +57,7 @@ const STEPS: [Step; 11] = {
     ]
 };
 
-fn change(kind: Change) -> Kind {
+pub(crate) fn change(kind: Change) -> Kind {
     Kind::Accounts(AccountsChange { kind: Some(kind) })
 }
 
@@ -68,7 +68,7 @@ fn user(name: &str) -> User {
     }
 }
 
-fn add_user(name: &str, role: &str) -> [Kind; 2] {
+pub(crate) fn add_user(name: &str, role: &str) -> [Kind; 2] {
     let grant = pb::GrantRoleRequest {
         user: name.to_owned(),
         role: role.to_owned(),
@@ -76,7 +76,7 @@ fn add_user(name: &str, role: &str) -> [Kind; 2] {
     [Change::AddUser(user(name)), Change::GrantRole(grant)].map(change)
 }
 
-fn grant(kind: pb::permission::Kind, key: &'static str, end: &'static str) -> Kind {
+pub(crate) fn grant(kind: pb::permission::Kind, key: &'static str, end: &'static str) -> Kind {
     let perm = Some(pb::Permission {
         perm_type: kind.into(),
         key: key.into(),
@@ -88,7 +88,7 @@ fn grant(kind: pb::permission::Kind, key: &'static str, end: &'static str) -> Ki
     }))
 }
 
-fn txn(success: Request, failure: Option<Request>) -> pb::TxnRequest {
+pub(crate) fn txn(success: Request, failure: Option<Request>) -> pb::TxnRequest {
     let operation = |request| pb::RequestOp {
         request: Some(request),
     };
@@ -99,7 +99,7 @@ fn txn(success: Request, failure: Option<Request>) -> pb::TxnRequest {
     }
 }
 
-fn put(key: &'static str, lease: i64) -> Request {
+pub(crate) fn put(key: impl Into<bytes::Bytes>, lease: i64) -> Request {
     Request::Put(pb::PutRequest {
         key: key.into(),
         lease,

@@ -1,11 +1,17 @@
-//! The history that watchers and pages read, counted in entries.
+//! The work of watchers, pages and leases, counted in entries of the table and in calls of the outbox.
 
+use crate::rights::{add_user, grant};
 use bytes::Bytes;
+use quorate_etcd_core::log::accounts_change::Kind as Change;
+use quorate_etcd_core::log::caller::Proof;
 use quorate_etcd_core::log::command::Kind;
-use quorate_etcd_core::log::{Accounts, Caller};
+use quorate_etcd_core::log::{Accounts, Caller, Refusal};
 use quorate_etcd_core::watch::{Outbox, StreamId, Watches};
-use quorate_etcd_core::{Listing, MemoryTable, Result, Slice, Table, View, Visitor, Writer, pb};
+use quorate_etcd_core::{
+    Error, Listing, MemoryTable, Result, Slice, Table, View, Visitor, Writer, pb,
+};
 use std::cell::Cell;
+use std::collections::BTreeMap;
 
 const REVISIONS: i64 = 4000;
 
@@ -173,6 +179,125 @@ fn a_page_in_the_past_counts_keys_that_were_deleted_and_created_again() -> Resul
             assert_eq!(page.count, all.count, "at {revision}");
             assert_eq!(page.kvs, all.kvs[..limit as usize], "at {revision}");
         }
+    }
+    Ok(())
+}
+
+/// Counts each stream's events and progress notifications, and the calls of `is_full`.
+#[derive(Default)]
+struct Streams {
+    full: Option<StreamId>,
+    checks: Cell<usize>,
+    received: BTreeMap<StreamId, (usize, usize)>,
+}
+
+impl Outbox for Streams {
+    fn is_full(&self, stream: StreamId) -> bool {
+        self.checks.set(self.checks.get() + 1);
+        self.full == Some(stream)
+    }
+
+    fn send(&mut self, stream: StreamId, response: pb::WatchResponse) {
+        let (events, notifications) = self.received.entry(stream).or_default();
+        *events += response.events.len();
+        *notifications += usize::from(response.watch_id < 0);
+    }
+}
+
+#[test]
+fn a_commit_does_not_visit_the_watchers_of_a_full_stream() -> Result<()> {
+    use pb::watch_request::Request;
+    const WATCHERS: u32 = 1000;
+    let (mut table, accounts, caller) = <(MemoryTable, Accounts, Caller)>::default();
+    let slice = Slice {
+        changes_max: 32,
+        bytes_max: u32::MAX,
+    };
+    let (mut watches, mut out) = (Watches::new(slice, usize::MAX), Streams::default());
+    let create = |key: u32| {
+        Request::Create(pb::WatchCreateRequest {
+            key: format!("{key:04}").into(),
+            start_revision: 1,
+            ..Default::default()
+        })
+    };
+    let cancel = Request::Cancel(pb::WatchCancelRequest { watch_id: 7 });
+    for key in 0..=WATCHERS {
+        change(&mut table, &[key], Some("old"))?;
+    }
+    // Each watcher of the stream 0 is behind, at a revision of its own. The stream 1 has room.
+    out.full = Some(0);
+    let requests = (0..WATCHERS).map(create);
+    let requests = requests.chain([cancel, Request::Progress(pb::Empty {})]);
+    for (stream, request) in requests.map(|it| (0, it)).chain([(1, create(WATCHERS))]) {
+        let view = View::open(&table)?;
+        watches.request(&view, accounts.access(&caller), stream, request, &mut out);
+    }
+    while watches.advance(&View::open(&table)?, &accounts, &mut out)? {}
+
+    out.checks.set(0);
+    change(&mut table, &[WATCHERS], Some("new"))?;
+    assert!(!watches.advance(&View::open(&table)?, &accounts, &mut out)?);
+    assert!(out.checks.get() < 10, "{}", out.checks.get());
+    assert_eq!((out.received[&0], out.received[&1]), ((0, 0), (2, 0)));
+
+    out.full = None;
+    while watches.advance(&View::open(&table)?, &accounts, &mut out)? {}
+    assert_eq!(out.received[&0], (WATCHERS as usize - 1, 1));
+    Ok(())
+}
+
+/// Lists a lease that has `keys`, as a user who may read `a/` to `a0`, `b`, and from `x` on. Returns whether that is allowed,
+/// and the number of the lease's keys that were read.
+fn see_lease(keys: impl IntoIterator<Item = String>) -> Result<(bool, i64)> {
+    use crate::rights::{change, put, txn};
+    use pb::permission::Kind::{Read, Write};
+    let mut commands = vec![change(Change::AddRole("role".into()))];
+    commands.extend([add_user("root", "root"), add_user("user", "role")].concat());
+    commands.extend([
+        grant(Read, "a/", "a0"),
+        grant(Read, "a/0", "a/1"),
+        grant(Read, "b", ""),
+        grant(Write, "c", "d"),
+        grant(Read, "x", "\0"),
+        change(Change::Enable(true)),
+        Kind::Grant(pb::LeaseGrantRequest { id: 7, ttl: 60 }),
+    ]);
+    let attach = |key| Kind::Txn(txn(put(key, 7), None));
+    commands.extend(keys.into_iter().map(attach));
+    let mut table = MemoryTable::default();
+    let mut writer = Writer::open(&mut table)?;
+    for command in commands {
+        assert_eq!(writer.apply(&command)?.refusal(), Refusal::None);
+    }
+    writer.finish();
+    let table = Counting(table, Cell::new(0), b'a');
+    let caller = Caller {
+        proof: Proof::Certificate.into(),
+        name: "user".into(),
+        revision: 0,
+    };
+    let view = View::open(&table)?;
+    let is_allowed = match view.accounts()?.access(&caller).see_lease(&view, 7) {
+        Err(Error::Refused(Refusal::PermissionDenied)) => false,
+        other => other.map(|()| true)?,
+    };
+    Ok((is_allowed, table.1.get()))
+}
+
+#[test]
+fn the_rights_to_a_lease_are_checked_with_one_key_for_each_permission() -> Result<()> {
+    let many = |prefix| (0..500).map(move |it| format!("{prefix}{it}"));
+    let keys = many("a/").chain(["b".into()]).chain(many("y"));
+    assert_eq!(see_lease(keys)?, (true, 3));
+    Ok(())
+}
+
+#[test]
+fn a_key_next_to_a_permission_denies_its_lease() -> Result<()> {
+    for denied in ["a", "a0", "b\0", "c", "w\u{7f}"] {
+        let keys = ["a/", "a/0", "a/z", "b", "x", denied].map(String::from);
+        assert!(!see_lease(keys)?.0, "{denied:?}");
     }
     Ok(())
 }
