@@ -7,6 +7,7 @@
 use crate::{Answer, CLAIMS_MAX, Claims, LeaseId, Notice};
 use bytes::Bytes;
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
+use std::ops::Deref;
 
 /// How a round has ended for all of its parties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -44,11 +45,47 @@ pub(crate) struct Barrier {
     pub(crate) rounds: Map<u64, Round>,
 }
 
+/// The parties that still have a place in a round, each with whether it has left.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Present {
+    parties: Map<LeaseId, bool>,
+    /// The number of those that have not left.
+    inside: u32,
+}
+
+impl Present {
+    fn insert_mut(&mut self, lease: LeaseId, has_left: bool) {
+        self.inside -= u32::from(self.parties.get(&lease) == Some(&false));
+        self.inside += u32::from(!has_left);
+        self.parties.insert_mut(lease, has_left);
+    }
+
+    fn remove_mut(&mut self, lease: &LeaseId) {
+        self.inside -= u32::from(self.parties.get(lease) == Some(&false));
+        self.parties.remove_mut(lease);
+    }
+}
+
+impl FromIterator<(LeaseId, bool)> for Present {
+    fn from_iter<I: IntoIterator<Item = (LeaseId, bool)>>(parties: I) -> Self {
+        let parties = Map::from_iter(parties);
+        let inside = parties.values().filter(|left| !**left).count() as u32;
+        Present { parties, inside }
+    }
+}
+
+impl Deref for Present {
+    type Target = Map<LeaseId, bool>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.parties
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Round {
     pub(crate) parties: u32,
-    /// Those who have not gone on, and whether they have left.
-    pub(crate) present: Map<LeaseId, bool>,
+    pub(crate) present: Present,
     /// The parties that must confirm once the round is full.
     pub(crate) unconfirmed: Set<LeaseId>,
     pub(crate) entered: Option<Outcome>,
@@ -73,7 +110,7 @@ impl Round {
     fn missing(&self) -> u32 {
         match self.entered {
             None => self.parties.saturating_sub(self.present.size() as u32),
-            Some(_) => self.present.values().filter(|left| !**left).count() as u32,
+            Some(_) => self.present.inside,
         }
     }
 }
@@ -120,7 +157,7 @@ impl Claims {
                 index,
                 Round {
                     parties,
-                    present: Map::default(),
+                    present: Present::default(),
                     unconfirmed: Set::default(),
                     entered: None,
                     left: None,

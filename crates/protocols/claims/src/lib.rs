@@ -22,6 +22,7 @@
 
 mod barrier;
 pub mod counter;
+mod counts;
 mod extension;
 mod fence;
 mod invariants;
@@ -30,6 +31,7 @@ mod numbering;
 mod parts;
 mod queue;
 mod tracker;
+mod waiting;
 
 pub use barrier::{Outcome, Place};
 pub use extension::{Extension, ExtensionPart};

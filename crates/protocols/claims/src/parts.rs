@@ -151,7 +151,7 @@ impl Claims {
         lease.claims.insert_mut(number, (name.clone(), asked));
         let mut queue = self.queues.get(&name).cloned().unwrap_or_default();
         if claim.token > 0 {
-            queue.held.insert_mut(asked, claim);
+            queue.add_holder(asked, claim);
         } else {
             let waiting = Asked {
                 id: claim.id,

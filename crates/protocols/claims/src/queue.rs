@@ -1,5 +1,7 @@
 //! Queues of exclusive and shared claims, granted in the order of their requests.
 
+use crate::counts::Counts;
+use crate::waiting::Waiting;
 use crate::{Answer, CLAIMS_MAX, ClaimId, Claims, Notice};
 use bytes::Bytes;
 use rpds::RedBlackTreeMapSync as Map;
@@ -51,10 +53,25 @@ pub struct Holder {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Queue {
     pub(crate) held: Map<u64, Holder>,
-    pub(crate) waiting: Map<u64, Asked>,
+    /// The tokens in `held`.
+    pub(crate) tokens: Counts,
+    pub(crate) waiting: Waiting<Asked>,
 }
 
 impl Queue {
+    pub(crate) fn add_holder(&mut self, asked: u64, holder: Holder) {
+        self.remove_holder(asked);
+        self.tokens.add(holder.token);
+        self.held.insert_mut(asked, holder);
+    }
+
+    fn remove_holder(&mut self, asked: u64) {
+        if let Some(holder) = self.held.get(&asked) {
+            self.tokens.remove(holder.token);
+            self.held.remove_mut(&asked);
+        }
+    }
+
     /// Holders stand each other only if they want the same: a reader beside a writer would break the writer's lock.
     fn has_room(&self, asked: &Asked) -> bool {
         match self.held.first() {
@@ -137,7 +154,7 @@ impl Claims {
     /// Takes a claim out of its queue; [`Claims::grant`] then looks who comes next.
     pub(crate) fn withdraw(&mut self, name: &Bytes, asked: u64) {
         if let Some(queue) = self.queues.get_mut(name) {
-            queue.held.remove_mut(&asked);
+            queue.remove_holder(asked);
             queue.waiting.remove_mut(&asked);
         }
     }
@@ -160,7 +177,7 @@ impl Claims {
                 holders: asked.holders,
                 value: asked.value,
             };
-            queue.held.insert_mut(at, holder);
+            queue.add_holder(at, holder);
         }
         if queue.held.is_empty() {
             self.queues.remove_mut(name);
@@ -182,7 +199,7 @@ impl Claims {
                 token: holder.token,
             },
             None => ClaimStatus::Waiting {
-                ahead: queue.waiting.range::<u64, _>(..asked).count() as u32,
+                ahead: queue.waiting.ahead_of(asked),
             },
         }
     }
@@ -203,6 +220,7 @@ impl Claims {
     /// Whether the holder of a name with this token still holds it: a resource in the same log need not remember
     /// tokens.
     pub fn is_held(&self, name: &Bytes, token: u64) -> bool {
-        self.holders(name).any(|holder| holder.token == token)
+        let queue = self.queues.get(name);
+        queue.is_some_and(|queue| queue.tokens.contains(token))
     }
 }

@@ -352,6 +352,40 @@ fn a_leader_ends_what_it_has_not_heard_of() {
     assert_eq!(tracker.take_due(1600), [A, B]);
 }
 
+/// An iterator over one of the maps allocates, and a lookup does not.
+fn assert_no_walk(read: impl FnOnce()) {
+    assert_eq!(allocation_counter::measure(read).count_total, 0);
+}
+
+#[test]
+fn a_token_is_checked_without_a_walk_over_the_holders() {
+    let mut told = Told::new();
+    told.claim(A, ALONE);
+    told.claim(B, TOGETHER);
+    told.claim(C, TOGETHER);
+    told.release(A);
+    told.release(B);
+    let is_held = |token| told.claims.is_held(&name(), token);
+    assert_no_walk(|| assert!(is_held(7) && !is_held(4), "both readers got token 7"));
+    told.tell(claim(A, 2, TOGETHER, true));
+    told.release(C);
+    assert!(!told.claims.is_held(&name(), 7) && told.claims.is_held(&name(), 9));
+}
+
+#[test]
+fn the_parties_inside_a_round_are_counted_without_a_walk() {
+    let mut told = Told::new();
+    told.arrive(A, 0);
+    told.arrive(B, 0);
+    told.leave(A, 4);
+    told.leave(A, 4);
+    let waiting = Place::Waiting {
+        round: 4,
+        missing: 1,
+    };
+    assert_no_walk(|| assert_eq!(told.claims.place(A, &name(), true), waiting));
+}
+
 fn commands() -> impl Strategy<Value = Command> {
     let lease = || (1..6_u64).prop_map(LeaseId);
     let id = move || (lease(), 1..3_u64).prop_map(|(lease, number)| ClaimId { lease, number });
