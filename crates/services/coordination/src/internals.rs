@@ -1,5 +1,6 @@
 //! Private items for this package's tests, which are all in `tests` so that the library is compiled only once.
 
+pub use crate::saga::offers::Offers;
 #[cfg(feature = "worker")]
 pub use crate::saga::request::{IDEMPOTENCY_KEY, build, reason};
 pub use crate::saga::retries::{Decision, FIRST_PAUSE, Reply, Retries};

@@ -8,6 +8,7 @@
 mod caller;
 pub(crate) mod execution;
 mod mark;
+pub(crate) mod offers;
 mod pending;
 #[cfg(feature = "worker")]
 pub(crate) mod request;

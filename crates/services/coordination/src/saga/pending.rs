@@ -1,13 +1,14 @@
 //! The sagas that need a worker.
 
 use super::mark::{Mark, Wait};
+use super::offers::{Offers, QueueKey};
 use super::slots::Slots;
 use super::{AFTER, PREFIX, StoredSaga, list_by, read};
 use crate::Error;
 use quorate_kv::backup::RESTORING;
 use quorate_kv::client::{Client, ClientError, Event, Watch};
 use quorate_process::task;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,20 +30,10 @@ pub struct Pending {
     store: Client,
     changes: mpsc::Receiver<Result<Event, ClientError>>,
     unfinished: BTreeMap<String, Unfinished>,
-    /// The names in `unfinished`. No queue is empty.
-    queues: BTreeMap<QueueKey, Queue>,
+    /// The names in `unfinished`.
+    offers: Offers,
     /// With these, only the sagas of participants that have room are offered.
     slots: Option<Arc<Slots>>,
-}
-
-/// A participant, and whether the sagas wait to retry. Queues take turns, so slow retries cannot keep new sagas from starting.
-type QueueKey = (String, bool);
-
-#[derive(Default)]
-struct Queue {
-    /// Names by the time of their next offer.
-    offers: BTreeSet<(Instant, String)>,
-    last_turn: Option<Instant>,
 }
 
 struct Unfinished {
@@ -96,7 +87,7 @@ impl Pending {
             store,
             changes,
             unfinished: BTreeMap::new(),
-            queues: BTreeMap::new(),
+            offers: Offers::default(),
             slots: None,
         }
     }
@@ -104,7 +95,7 @@ impl Pending {
     /// The number of sagas that will be offered, for tests.
     #[doc(hidden)]
     pub fn offer_count(&self) -> usize {
-        self.queues.values().map(|queue| queue.offers.len()).sum()
+        self.offers.count()
     }
 
     /// The next saga with its name: a new one at once, and each unfinished one again after some seconds. A saga that
@@ -163,14 +154,8 @@ impl Pending {
 
     fn first_offer(&self) -> Option<(Instant, String)> {
         let slots = self.slots.as_ref();
-        let all = self.queues.iter();
-        let open =
-            all.filter(|((participant, _), _)| slots.is_none_or(|it| it.has_room(participant)));
-        let firsts = open.filter_map(|(_, queue)| {
-            let (due, name) = queue.offers.first()?;
-            Some((queue.last_turn.unwrap_or(*due).max(*due), name))
-        });
-        firsts.min().map(|(due, name)| (due, name.clone()))
+        let has_room = |participant: &str| slots.is_none_or(|it| it.has_room(participant));
+        self.offers.first(has_room)
     }
 
     fn offer(&mut self, name: String) -> Option<(String, StoredSaga, Seen)> {
@@ -178,7 +163,9 @@ impl Pending {
         let now = Instant::now();
         saga.due = now + (saga.seen.at.elapsed() / 4).clamp(OFFER_AGAIN_MIN, OFFER_AGAIN_MAX);
         let offer = (name.clone(), saga.kept.clone(), saga.seen);
-        self.insert(name, saga).last_turn = Some(now);
+        let queue = saga.queue.clone();
+        self.insert(name, saga);
+        self.offers.end_turn(&queue, now);
         Some(offer)
     }
 
@@ -212,20 +199,14 @@ impl Pending {
         self.insert(name, saga);
     }
 
-    fn insert(&mut self, name: String, saga: Unfinished) -> &mut Queue {
-        let queue = self.queues.entry(saga.queue.clone()).or_default();
-        queue.offers.insert((saga.due, name.clone()));
+    fn insert(&mut self, name: String, saga: Unfinished) {
+        self.offers.insert(&saga.queue, saga.due, name.clone());
         self.unfinished.insert(name, saga);
-        queue
     }
 
     fn remove(&mut self, name: &str) -> Option<Unfinished> {
         let (name, saga) = self.unfinished.remove_entry(name)?;
-        let offers = &mut self.queues.get_mut(&saga.queue)?.offers;
-        offers.remove(&(saga.due, name));
-        if offers.is_empty() {
-            self.queues.remove(&saga.queue);
-        }
+        self.offers.remove(&saga.queue, saga.due, name);
         Some(saga)
     }
 }
