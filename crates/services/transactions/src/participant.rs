@@ -553,7 +553,7 @@ fn carry_out(
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::contradictions::Contradictions;
     use crate::members::Members;
@@ -634,22 +634,46 @@ mod tests {
         fn abort(&mut self, _: TxnId, _: Done) {}
     }
 
+    /// The surroundings of a participant, without a machine.
+    pub(crate) struct Detached(Answers, Arc<Reasons>);
+
+    impl Detached {
+        pub(crate) fn new(node: &Node, group: GroupId) -> Self {
+            let me = node.id();
+            let contradictions = Contradictions::load(node, group).unwrap();
+            let findings = Arc::new(Findings::new(me, Names::new(None), contradictions));
+            let members = Arc::new(Members::new(me, View::new(0, [me])));
+            let reasons = Reasons::new(node.transport().clone(), group, members, true);
+            let answers = Answers {
+                handle: None,
+                names: findings.names().clone(),
+                findings,
+                runtime: tokio::runtime::Handle::current(),
+                stages: Arc::default(),
+            };
+            Detached(answers, Arc::new(reasons))
+        }
+
+        pub(crate) fn voter(&self, txn: TxnId) -> Voter {
+            Voter::new(txn, &self.0, &self.1)
+        }
+
+        pub(crate) fn abort(&self, participant: &mut impl Participant, txn: TxnId) {
+            carry_out(participant, Instruction::Abort(txn), &self.0, &self.1);
+        }
+
+        /// The reason of the no vote on `txn`.
+        pub(crate) fn refusal(&self, txn: TxnId) -> Option<String> {
+            self.1.take(txn, txn.coordinator)
+        }
+    }
+
     #[tokio::test]
     async fn a_prepared_transaction_is_not_prepared_again() {
         let (temp, me, group) = (tempfile::tempdir().unwrap(), NodeId(1), GroupId(1));
         let options = NodeOptions::new("bank", me, [(me, "127.0.0.1:0")], temp.path());
         let node = Node::open(options).await.unwrap();
-        let contradictions = Contradictions::load(&node, group).unwrap();
-        let findings = Arc::new(Findings::new(me, Names::new(None), contradictions));
-        let members = Arc::new(Members::new(me, View::new(0, [me])));
-        let reasons = Arc::new(Reasons::new(node.transport().clone(), group, members, true));
-        let answers = Answers {
-            handle: None,
-            names: findings.names().clone(),
-            findings,
-            runtime: tokio::runtime::Handle::current(),
-            stages: Arc::default(),
-        };
+        let Detached(answers, reasons) = Detached::new(&node, group);
         let mut store = Counting(0);
         for txn in store.in_doubt() {
             answers.vote(txn, Vote::Yes);

@@ -28,6 +28,7 @@ pub(crate) mod retired;
 mod scrub;
 mod space;
 mod state;
+mod waiters;
 
 use crate::participant::{Done, Participant, ParticipantError, Voter};
 use crate::{TransactionId, Work, proto, work};
@@ -45,12 +46,13 @@ pub(crate) use read::Snapshot;
 use scrub::{Files, Scrub};
 use space::Space;
 use state::{Changes, Prepared, Record, Refused, State};
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
+use waiters::{Parked, Turn, Waiters};
 
 /// Records are handed to the log at the latest when there are so many bytes of them.
 const BATCH_BYTES: usize = 4 << 20;
@@ -246,7 +248,7 @@ impl Store {
             log: node.log().clone(),
             group,
             collected: Collected::default(),
-            parked: VecDeque::new(),
+            parked: Waiters::default(),
             hurry_at: None,
             last,
             // That of the first batch after it.
@@ -372,8 +374,7 @@ pub struct EmbeddedStore {
     log: RecordLog,
     group: GroupId,
     collected: Collected,
-    /// Transactions that wait for locks, the oldest first.
-    parked: VecDeque<Parked>,
+    parked: Waiters,
     /// When what was appended is to be written although nothing else came.
     hurry_at: Option<Instant>,
     /// The last batch that was appended ...
@@ -384,14 +385,6 @@ pub struct EmbeddedStore {
     leaving: Option<proto::Checkpoint>,
     /// When to look how much of the log the store holds back.
     look_at: Instant,
-}
-
-/// A transaction that waits for locks.
-struct Parked {
-    txn: TxnId,
-    work: Work,
-    vote: Voter,
-    until: Instant,
 }
 
 /// The records of the next batch, and the transactions that wait for it.
@@ -430,10 +423,10 @@ impl EmbeddedStore {
                 self.collect(Record::Prepared(parked.txn, prepared));
                 self.collected.voters.push(parked.vote);
             }
-            Err(Refused::Locked { .. })
+            Err(Refused::Locked { key, .. })
                 if Instant::now() < parked.until && self.parked.len() < PARKED_MAX =>
             {
-                self.parked.push_back(parked);
+                self.parked.insert(key, parked);
             }
             Err(refused) => parked.vote.no(&refused.to_string()),
         }
@@ -442,26 +435,36 @@ impl EmbeddedStore {
         }
     }
 
-    /// Those who wait try again; the oldest first.
-    fn unpark(&mut self) {
-        for parked in std::mem::take(&mut self.parked) {
-            self.attempt(parked);
+    /// Retries the waiters of released keys, the oldest first, until each key is locked again or has no waiter left.
+    /// `next` has the first waiter of each key.
+    fn unpark(&mut self, mut next: BTreeSet<(Turn, Bytes)>) {
+        while let Some((turn, key)) = next.pop_first() {
+            let is_free = self.store.state().locked_by(&key).is_none();
+            if is_free && let Some(parked) = self.parked.remove(turn.txn) {
+                self.attempt(parked);
+                next.extend(self.parked.first_for(&key));
+            }
         }
     }
 
-    /// Gives up the locks of a transaction, with its changes or without.
+    /// Releases the locks of a transaction, and applies its changes if it has committed.
     fn settle(&mut self, txn: TxnId, decision: Decision) {
-        let bytes_before = self.store.state().recent_bytes;
+        let state = self.store.state();
+        let prepared = state.prepared.get(&txn).into_iter();
+        let keys = prepared.flat_map(|prepared| prepared.locks.keys());
+        let next = keys.filter_map(|key| self.parked.first_for(key)).collect();
+        let bytes_before = state.recent_bytes;
+        drop(state);
         self.collect(Record::Decided(txn, decision));
         let bytes_after = self.store.state().recent_bytes;
         self.space.has_changed |= bytes_after > bytes_before;
         self.store.0.unlocked.notify_waiters();
-        self.unpark();
+        self.unpark(next);
     }
 
     fn decide(&mut self, txn: TxnId, decision: Decision, done: Done) {
         // What waits for locks has not been voted on: it can only be aborted.
-        self.parked.retain(|parked| parked.txn != txn);
+        self.parked.remove(txn);
         let is_news = self.store.state().prepared.contains_key(&txn);
         if is_news {
             self.settle(txn, decision);
@@ -618,12 +621,10 @@ impl Participant for EmbeddedStore {
 
     fn idle(&mut self) -> Result<Option<Duration>, ParticipantError> {
         let now = Instant::now();
-        if self
-            .parked
-            .front()
-            .is_some_and(|oldest| oldest.until <= now)
+        while let Some(oldest) = self.parked.first().filter(|it| it.until <= now)
+            && let Some(parked) = self.parked.remove(oldest.txn)
         {
-            self.unpark();
+            self.attempt(parked);
         }
         self.append();
         self.begin_checkpoint();
@@ -634,7 +635,7 @@ impl Participant for EmbeddedStore {
             self.log.hurry();
             self.hurry_at = None;
         }
-        let next = self.parked.front().map(|oldest| oldest.until);
+        let next = self.parked.first().map(|oldest| oldest.until);
         let next = next.into_iter().chain(self.hurry_at).min();
         let next = next
             .into_iter()

@@ -113,7 +113,7 @@ impl Store {
     pub(crate) async fn scan(&self, start: &Bytes, end: &Bytes, max_wait: Duration) -> Snapshot {
         let range = range(start, end);
         let is_read = |key: &Bytes| range.contains(key);
-        let mut writers = self.state().writers_of(is_read);
+        let mut writers = self.state().writers_of(range.clone());
         self.await_outcomes(&mut writers, max_wait).await;
         // A writer that ends after this lookup only makes the snapshot fail needlessly.
         let in_doubt = self.state().written_by(&writers);

@@ -11,7 +11,9 @@ use crate::{Action, Operation, TransactionId, Work, fence, proto};
 use bytes::Bytes;
 use fjall::Keyspace;
 use quorate_commit::{Decision, TxnId};
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::ops::RangeBounds;
 
 /// How many of the last outcomes are known by the callers' names.
 const OUTCOMES_MAX: usize = 16 << 10;
@@ -58,8 +60,24 @@ pub(crate) struct State {
     /// Committed, and being written to the files.
     pub(crate) leaving: Changes,
     pub(crate) prepared: BTreeMap<TxnId, Prepared>,
-    locks: HashMap<Bytes, TxnId>,
+    /// The number of prepared transactions for each caller's id. A retry has the id of the first attempt.
+    open: HashMap<TransactionId, usize>,
+    locks: BTreeMap<Bytes, Lock>,
     outcomes: Outcomes,
+    /// The number of calls of [`State::resolve`].
+    #[cfg(test)]
+    pub(crate) attempts: std::cell::Cell<usize>,
+}
+
+struct Lock {
+    txn: TxnId,
+    is_written: bool,
+}
+
+impl Lock {
+    fn writer(&self) -> Option<TxnId> {
+        self.is_written.then_some(self.txn)
+    }
 }
 
 /// The last outcomes, by the callers' names.
@@ -97,8 +115,11 @@ impl State {
             recent_bytes: 0,
             leaving: Changes::new(),
             prepared: BTreeMap::new(),
-            locks: HashMap::new(),
+            open: HashMap::new(),
+            locks: BTreeMap::new(),
             outcomes: Outcomes::default(),
+            #[cfg(test)]
+            attempts: Default::default(),
         }
     }
 
@@ -115,7 +136,7 @@ impl State {
 
     /// The transaction that has locked `key`.
     pub(crate) fn locked_by(&self, key: &Bytes) -> Option<TransactionId> {
-        self.caller_id(*self.locks.get(key)?)
+        self.caller_id(self.locks.get(key)?.txn)
     }
 
     /// The caller's id of a prepared transaction.
@@ -125,15 +146,14 @@ impl State {
 
     /// The prepared transaction that writes `key`.
     pub(crate) fn writer_of(&self, key: &Bytes) -> Option<TxnId> {
-        let txn = *self.locks.get(key)?;
-        (*self.prepared.get(&txn)?.locks.get(key)? != Fate::Kept).then_some(txn)
+        self.locks.get(key)?.writer()
     }
 
-    /// The prepared transactions that write a key which `is_read`.
-    pub(crate) fn writers_of(&self, is_read: impl Fn(&Bytes) -> bool) -> Vec<TxnId> {
-        let prepared = self.prepared.iter();
-        let writers = prepared.filter(|(_, prepared)| prepared.written().any(&is_read));
-        writers.map(|(txn, _)| *txn).collect()
+    /// The prepared transactions that write a key of `range`, in order.
+    pub(crate) fn writers_of(&self, range: impl RangeBounds<Bytes>) -> Vec<TxnId> {
+        let locks = self.locks.range(range);
+        let writers: BTreeSet<_> = locks.filter_map(|(_, lock)| lock.writer()).collect();
+        Vec::from_iter(writers)
     }
 
     /// The keys that those of `writers` write that are still prepared, each with the caller's id of its writer.
@@ -145,7 +165,7 @@ impl State {
 
     /// The status of a transaction, by its caller's id: unknown, open, or its outcome.
     pub(crate) fn transaction_status(&self, id: TransactionId) -> Option<Option<Decision>> {
-        if self.prepared.values().any(|prepared| prepared.id == id) {
+        if self.open.contains_key(&id) {
             return Some(None);
         }
         self.outcomes.by_id.get(&id).map(|decision| Some(*decision))
@@ -153,6 +173,8 @@ impl State {
 
     /// Computes the effects of `work` without applying them.
     pub(crate) fn resolve(&self, work: &Work) -> Result<Prepared, Refused> {
+        #[cfg(test)]
+        self.attempts.set(self.attempts.get() + 1);
         let mut locks = BTreeMap::<Bytes, Fate>::new();
         for Operation { key, action } in &work.operations {
             if let Some(other) = self.locked_by(key) {
@@ -179,15 +201,20 @@ impl State {
     pub(crate) fn fold(&mut self, record: Record) {
         match record {
             Record::Prepared(txn, prepared) => {
-                for key in prepared.locks.keys() {
-                    self.locks.insert(key.clone(), txn);
+                for (key, fate) in &prepared.locks {
+                    let is_written = *fate != Fate::Kept;
+                    self.locks.insert(key.clone(), Lock { txn, is_written });
                 }
-                self.prepared.insert(txn, prepared);
+                *self.open.entry(prepared.id).or_default() += 1;
+                if let Some(replaced) = self.prepared.insert(txn, prepared) {
+                    self.close(replaced.id);
+                }
             }
             Record::Decided(txn, decision) => {
                 let Some(prepared) = self.prepared.remove(&txn) else {
                     return;
                 };
+                self.close(prepared.id);
                 self.outcomes.note(prepared.id, decision);
                 for (key, fate) in prepared.locks {
                     self.locks.remove(&key);
@@ -196,6 +223,16 @@ impl State {
                         self.recent.insert(key, value);
                     }
                 }
+            }
+        }
+    }
+
+    /// Counts one prepared transaction less for `id`.
+    fn close(&mut self, id: TransactionId) {
+        if let Entry::Occupied(mut count) = self.open.entry(id) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
             }
         }
     }

@@ -1,5 +1,7 @@
 //! The embedded store: what is locked, what is refused, what a restart finds.
 
+mod growth;
+
 use super::*;
 use crate::id::Mark;
 use crate::{Action, Operation};
