@@ -78,6 +78,7 @@ mod shard;
 mod shards;
 mod span;
 mod sync;
+mod tally;
 mod wheel;
 
 pub use config::Config;

@@ -7,6 +7,7 @@ use std::collections::{HashMap, VecDeque};
 use quorate_trace::TraceId;
 
 use crate::lifecycle::{Lifecycle, Phase, Shared};
+use crate::tally::Tally;
 use crate::wheel::{Timer, Wheel};
 use crate::{Arrival, Cause, Config, Figures, Millis, OpenSpan, OpenTrace};
 
@@ -24,6 +25,7 @@ pub(crate) struct Shard<S> {
     outgrown: Vec<TraceId>,
     /// Memory of the spans that are not with the sealer.
     open_bytes: u64,
+    tally: Tally,
 }
 
 struct Open<S> {
@@ -69,6 +71,7 @@ impl<S> Shard<S> {
             ages: VecDeque::new(),
             outgrown: Vec::new(),
             open_bytes: 0,
+            tally: Tally::default(),
         }
     }
 
@@ -85,10 +88,12 @@ impl<S> Shard<S> {
             let trace = first.trace;
             let open = self.traces.entry(trace).or_insert_with(Open::new);
             let before = open.life.bytes();
-            added.fresh += usize::from(open.life.insert(now, first.into()));
-            while let Some(next) = arrivals.next_if(|next| next.trace == trace) {
-                added.fresh += usize::from(open.life.insert(now, next.into()));
-            }
+            self.tally.track(&mut open.life, |life| {
+                added.fresh += usize::from(life.insert(now, first.into()));
+                while let Some(next) = arrivals.next_if(|next| next.trace == trace) {
+                    added.fresh += usize::from(life.insert(now, next.into()));
+                }
+            });
             let grown = open.life.bytes() - before;
             added.bytes += grown;
             self.open_bytes += grown;
@@ -203,14 +208,16 @@ impl<S> Shard<S> {
         let quiet = open.life.is_quiet(now, config);
         let (began, before) = (open.life.began(), open.life.bytes());
         let is_late = cause == Cause::Deadline && !quiet;
-        let (spans, cause, quiet) = match is_late.then(|| open.life.begin_sealing_overdue()) {
-            Some(Some(spans)) => (spans, cause, quiet),
-            _ => match open.life.begin_sealing_part(config.trace_bytes)? {
+        let (spans, cause, quiet) = self.tally.track(&mut open.life, |life| {
+            if is_late && let Some(spans) = life.begin_sealing_overdue() {
+                return Some((spans, cause, quiet));
+            }
+            Some(match life.begin_sealing_part(config.trace_bytes)? {
                 // A part can be neither complete nor left to wait, whichever timer has expired.
-                part if open.life.has_waiting() => (part, Cause::Evicted, false),
+                part if life.has_waiting() => (part, Cause::Evicted, false),
                 all => (all, cause, quiet),
-            },
-        };
+            })
+        })?;
         let bytes = before - open.life.bytes();
         open.timer = Millis::NEVER;
         self.open_bytes -= bytes;
@@ -236,7 +243,7 @@ impl<S> Shard<S> {
             return None;
         };
         let open = entry.get_mut();
-        let spans = open.life.sealed();
+        let spans = self.tally.track(&mut open.life, Lifecycle::sealed);
         if open.life.is_empty() {
             entry.remove();
             self.shrink();
@@ -322,15 +329,7 @@ impl<S> Shard<S> {
 
     /// Adds this shard to `figures`.
     pub(crate) fn count(&self, now: Millis, figures: &mut Figures) {
-        for open in self.traces.values() {
-            match open.life.phase() {
-                Phase::Active => figures.active += 1,
-                Phase::Collecting => figures.collecting += 1,
-                Phase::Sealing => figures.sealing += 1,
-            }
-            figures.spans += open.life.len();
-            figures.oldest_ms = figures.oldest_ms.max(now.since(open.life.began()));
-        }
+        self.tally.add_to(now, figures);
     }
 }
 
@@ -341,7 +340,7 @@ impl<S: Clone> Shard<S> {
         let Some(open) = self.traces.get_mut(&trace) else {
             return;
         };
-        self.open_bytes += open.resume(taken, true);
+        self.open_bytes += open.resume(taken, true, &mut self.tally);
         if open.life.bytes() > config.trace_bytes {
             self.outgrown.push(trace);
         }
@@ -357,8 +356,8 @@ impl<S: Clone> Shard<S> {
         let Some(open) = open.filter(|open| !open.life.has_waiting()) else {
             return Some(taken);
         };
-        self.open_bytes += open.resume(taken, true);
-        open.life.extend();
+        self.open_bytes += open.resume(taken, true, &mut self.tally);
+        self.tally.track(&mut open.life, Lifecycle::extend);
         open.schedule(config, trace, &mut self.wheel);
         open.remember(trace, &mut self.ages);
         None
@@ -370,7 +369,7 @@ impl<S: Clone> Shard<S> {
         let Some(open) = self.traces.get_mut(&trace) else {
             return;
         };
-        self.open_bytes += open.resume(taken, false);
+        self.open_bytes += open.resume(taken, false, &mut self.tally);
         open.timer = now.after(config.quiet_ms);
         self.wheel.arm(open.timer, trace);
         open.remember(trace, &mut self.ages);
@@ -406,12 +405,12 @@ impl<S> Open<S> {
 
 impl<S: Clone> Open<S> {
     /// Takes the spans back from the sealer; the memory that is open again.
-    fn resume(&mut self, taken: Taken<S>, judged: bool) -> u64 {
+    fn resume(&mut self, taken: Taken<S>, judged: bool, tally: &mut Tally) -> u64 {
         let before = self.life.bytes();
         let Taken { began, spans, .. } = taken;
         // So that the lifecycle's share is the only one, and nothing is copied.
         drop(spans);
-        self.life.resume(began, judged);
+        tally.track(&mut self.life, |life| life.resume(began, judged));
         self.life.bytes() - before
     }
 }
@@ -419,6 +418,7 @@ impl<S: Clone> Open<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
     use quorate_trace::{SpanId, SpanKey};
 
     fn arrival(number: u64) -> Arrival<()> {
@@ -450,5 +450,48 @@ mod tests {
         assert!(shard.traces.capacity() <= 2 * SPARE);
         assert!(shard.ages.capacity() <= 2 * SPARE);
         assert!(shard.due.capacity() <= 2 * SPARE);
+    }
+
+    /// The figures from a walk over the traces.
+    fn walk(shard: &Shard<()>, now: Millis) -> Figures {
+        let lives = || shard.traces.values().map(|open| &open.life);
+        let count = |phase| lives().filter(|life| life.phase() == phase).count();
+        let ages = lives().map(|life| now.since(life.began()));
+        Figures {
+            active: count(Phase::Active),
+            collecting: count(Phase::Collecting),
+            sealing: count(Phase::Sealing),
+            spans: lives().map(Lifecycle::len).sum(),
+            bytes: 0,
+            oldest_ms: ages.max().unwrap_or(0),
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn the_figures_are_exact_and_read_no_trace(
+            steps in prop::collection::vec((0..10_u8, 0..4_u64, 1..6_u8, 0..3_u64), 1..100),
+        ) {
+            let config = Config { quiet_ms: 4, deadline_ms: 8, trace_bytes: 250, ..Config::default() };
+            let (mut shard, mut taken, mut now) = (Shard::new(&config), Vec::new(), Millis(0));
+            for (step, trace, span, pause_ms) in steps {
+                now = now.after(pause_ms);
+                let mut new = arrival(trace);
+                new.span.id = SpanId::new([span; 8]).unwrap();
+                match (step, taken.pop_if(|_| step < 4)) {
+                    (0, Some(one)) => shard.wait(&config, one),
+                    (1, Some(one)) => shard.failed(&config, now, one),
+                    (2, Some(one)) => taken.extend(shard.extend(&config, one)),
+                    (_, Some(one)) => drop(shard.sealed(&config, one.trace)),
+                    (4, None) => taken.extend(shard.take_oldest(&config, now)),
+                    (5 | 6, None) => shard.take_due(&config, now, usize::MAX, &mut taken),
+                    (_, None) => _ = shard.insert(&config, now, std::iter::once(new)),
+                }
+                let (traces, mut figures) = (std::mem::take(&mut shard.traces), Figures::default());
+                shard.count(now, &mut figures);
+                shard.traces = traces;
+                prop_assert_eq!(figures, walk(&shard, now));
+            }
+        }
     }
 }

@@ -295,7 +295,7 @@ impl<S> Assembly<S> {
         drop(gone);
     }
 
-    /// Statistics of the open traces; walks over all of them.
+    /// Statistics of the open traces. The cost does not grow with their number.
     pub fn figures(&self, now: Millis) -> Figures {
         let mut figures = Figures {
             bytes: self.bytes(),
