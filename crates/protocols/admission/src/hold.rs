@@ -3,6 +3,10 @@
 //! A caller cannot submit its command while it opens a session, waits for a slow follower, or pauses before a store's next attempt. It
 //! holds a *reservation* at the leader meanwhile. A caller that was refused or has timed out holds nothing, but may retry. A timer
 //! waits for both kinds, and then until their commands have left the queue. Other commands do not wait for them.
+//!
+//! Waiting is not enough for a refused caller, because callers in a closed loop take each free place before its retry. The leader
+//! cannot tell that retry from a new command. So it refuses no command during the last [`RETRY_TIME`] before the timer's limit. Callers
+//! that arrive then may time out, which is why the pause comes as late as possible.
 
 use crate::Admission;
 use crate::window::LOG_TIME;
@@ -36,12 +40,25 @@ pub(crate) struct Outside {
     retries_until: Duration,
     /// No caller has come from outside after this time, unless it still has a reservation.
     arrivals_until: Duration,
+    /// The end of the latest or the next pause of the refusals.
+    pause_end: Duration,
 }
 
 impl Outside {
     pub(crate) fn expect_retry(&mut self, now: Duration) {
         self.retries_until = now + RETRY_TIME;
         self.arrivals_until = self.retries_until;
+    }
+
+    pub(crate) fn pauses_refusals(&self, now: Duration) -> bool {
+        (self.pause_end.saturating_sub(RETRY_TIME)..self.pause_end).contains(&now)
+    }
+
+    /// Plans a pause of the refusals that lasts until `end`, unless another timer needs an earlier one.
+    fn plan_pause(&mut self, end: Duration, now: Duration) {
+        if self.pause_end <= now || end < self.pause_end {
+            self.pause_end = end;
+        }
     }
 
     /// The end of a reservation that had begun at `began`, and is still valid.
@@ -95,8 +112,13 @@ impl<K, C> Admission<K, C> {
     /// and after each batch, withdrawal and shortened reservation.
     ///
     /// The wait ends after `limit`. A leader that is behind first works off its present log, and waits for another second.
-    pub fn held_until(&self, hold: &mut Hold, limit: Duration, now: Duration) -> Option<Duration> {
-        let (window, outside) = (&self.window, &self.outside);
+    pub fn held_until(
+        &mut self,
+        hold: &mut Hold,
+        limit: Duration,
+        now: Duration,
+    ) -> Option<Duration> {
+        let (window, outside) = (&self.window, &mut self.outside);
         // Slow commands delay new sessions, and can block the thread of an observer's callers before those have sent anything.
         if let Some(log_end) = hold.log_end {
             if window.is_limited() && window.in_log > 0 && window.applied < log_end {
@@ -105,6 +127,9 @@ impl<K, C> Admission<K, C> {
             (hold.log_end, hold.start) = (None, now + LOG_TIME);
         }
         let end = hold.start + limit;
+        if now < outside.retries_until.min(end) {
+            outside.plan_pause(end, now);
+        }
         if !(hold.start..end).contains(&now) {
             return (now < hold.start).then_some(hold.start);
         }

@@ -7,7 +7,7 @@
 //! 2. **The leader answers about as many calls as it applies.** A queue alone grows until each command enters the log just before
 //!    its caller gives up. So the leader learns how long callers wait (`patience.rs`), and refuses the commands that would end too late.
 //! 3. **A timer does not overtake a renewal.** It waits for the callers that are in the queue, on their way there, or about to
-//!    retry (`hold.rs`). Refusals can last for ever, so this delay has a limit.
+//!    retry (`hold.rs`). Refusals can last for ever, so this delay has a limit. They pause just before it, so that each retry gets in.
 //!
 //! The type is pure. Each `now` is the time since any fixed instant, and never decreases.
 //!
@@ -126,7 +126,7 @@ impl<K: Ord + Copy, C> Admission<K, C> {
             return Verdict::Enter;
         }
         let wait = self.window.time_for(self.order.len());
-        if is_essential || !self.patience.refuses(wait, now) {
+        if is_essential || self.outside.pauses_refusals(now) || !self.patience.refuses(wait, now) {
             return Verdict::Wait;
         }
         self.note_refusal(now);

@@ -1,4 +1,4 @@
-//! Callers that give up without wasting work, and so must not cause refusals.
+//! The times at which refusals begin, pause and end.
 
 use quorate_admission::{Admission, Verdict};
 use quorate_machine::NodeId;
@@ -64,4 +64,21 @@ fn refusals_end_after_forty_timeouts_in_which_nobody_has_given_up() {
     let mut admission = after_timeouts([0, 2, 4], 3 * SECOND);
     let end = (4..200_u32).find(|it| admission.offer(false, SECOND * *it) == Verdict::Wait);
     assert_eq!(end, Some(124));
+}
+
+#[test]
+fn refusals_pause_only_for_two_seconds_before_the_limit_of_each_timer() {
+    let mut admission = after_timeouts([0, 2, 4], 3 * SECOND);
+    let mut holds = [(); 2].map(|()| admission.hold(4 * SECOND));
+    admission.note_batch(14, 14, SECOND / 10 * 14, 4 * SECOND);
+    // The limits count from a second after that batch.
+    let accepted = (4..30_u32).filter(|second| {
+        let now = SECOND * *second;
+        let verdict = admission.offer(false, now);
+        for (hold, limit) in holds.iter_mut().zip([20 * SECOND, 10 * SECOND]) {
+            admission.held_until(hold, limit, now);
+        }
+        verdict == Verdict::Wait
+    });
+    assert_eq!(Vec::from_iter(accepted), [13, 14, 23, 24]);
 }

@@ -43,6 +43,11 @@ fn refusals_need_a_timer_that_waits_for_retries() {
 }
 
 #[test]
+fn callers_in_a_closed_loop_starve_a_renewal_unless_the_refusals_pause() {
+    assert_eq!(broken_by(Rule::NoPause), [RENEWAL]);
+}
+
+#[test]
 fn the_wait_of_a_timer_needs_a_limit() {
     assert_eq!(broken_by(Rule::TimerWithoutLimit), [DELAY]);
 }

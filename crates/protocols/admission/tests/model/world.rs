@@ -1,4 +1,4 @@
-//! A leader that applies one command in each step of time, callers that arrive at a fixed rate, and the holder of one lease.
+//! A leader that applies one command in each step of time, callers at a fixed rate or in a closed loop, and the holder of one lease.
 //!
 //! The checker chooses the load, the step at which the lease's deadline comes, the kind of its holder, and whether each attempt of
 //! that holder precedes the other calls of its step. A message between a follower and the leader takes one step.
@@ -10,9 +10,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 pub(crate) const ANSWERS: &str =
-    "after a while, every call is answered or refused, and the leader stays busy";
+    "after a while, only a timer at its limit causes timeouts, and the leader stays busy";
 pub(crate) const PILE: &str = "abandoned commands do not pile up";
-pub(crate) const RENEWAL: &str = "a timer overtakes a renewal only after its limit";
+pub(crate) const RENEWAL: &str =
+    "a timer overtakes only a renewal whose caller gives up, and only after its limit";
 pub(crate) const DELAY: &str = "a timer waits for at most its limit, the log and a second";
 const NEEDLESS: &str = "no call is refused below the capacity, or while nobody gives up";
 
@@ -40,6 +41,8 @@ pub(crate) enum Rule {
     /// Nothing is learned from a withdrawal, so nothing is refused.
     Release0_9,
     TimerOnlyQueues,
+    /// The timer waits for retries, but the refusals continue meanwhile. Only callers in a closed loop overload the leader.
+    NoPause,
     TimerWithoutLimit,
     NoWindow,
 }
@@ -53,12 +56,16 @@ struct Load {
     gives_up: bool,
     /// Whether every second caller is at the follower.
     uses_follower: bool,
+    /// The number of further callers, which never give up. Each calls again as soon as it is answered, and a step after a refusal.
+    looping: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Command {
     /// The number of the call.
     Work(u32),
+    /// The number of the caller in a closed loop.
+    Looped(u32),
     Renew,
     Tick,
 }
@@ -90,6 +97,8 @@ pub(crate) struct State {
     step: u32,
     admission: Admission<Command, ()>,
     log: VecDeque<Command>,
+    /// The callers in a closed loop that have no command at the leader.
+    pausing: Vec<u32>,
     lease: Option<Lease>,
     /// The renewal or the tick, whichever was applied first. That ends the run.
     first: Option<Command>,
@@ -108,6 +117,10 @@ pub(crate) enum Action {
 }
 
 impl Load {
+    fn is_overload(self) -> bool {
+        self.rate > 2 || self.looping > 0
+    }
+
     /// The calls that begin at `step`.
     fn calls(self, step: Option<u32>) -> std::ops::Range<u32> {
         step.map_or(0..0, |it| it * self.rate / 2..(it + 1) * self.rate / 2)
@@ -139,7 +152,7 @@ impl State {
         match applied {
             Some(Command::Renew | Command::Tick) => self.first = applied,
             Some(work) if self.load.is_late(work, self.step) => self.wasted_at = self.step,
-            None if self.load.rate > 2 => self.wasted_at = self.step,
+            None if self.load.is_overload() => self.wasted_at = self.step,
             _ => {}
         }
         let count = u32::from(applied.is_some());
@@ -150,6 +163,15 @@ impl State {
         while let Some((command, next)) = self.admission.pop(now, STEP * END) {
             assert_eq!(next, Next::Enter(()));
             self.log.push_back(command);
+        }
+        if let Some(Command::Looped(caller)) = applied {
+            self.call_again(rule, caller);
+        }
+    }
+
+    fn call_again(&mut self, rule: Rule, caller: u32) {
+        if !self.submit(rule, Command::Looped(caller), LEADER) {
+            self.pausing.push(caller);
         }
     }
 
@@ -185,6 +207,13 @@ impl State {
         for (command, from) in load.arrivals(Some(self.step)) {
             self.submit(rule, command, from);
         }
+        // These callers begin one after the other, because a leader that is not behind yet accepts a whole burst.
+        if self.step <= load.looping {
+            self.pausing.push(self.step);
+        }
+        for caller in std::mem::take(&mut self.pausing) {
+            self.call_again(rule, caller);
+        }
     }
 
     fn renew(&mut self, rule: Rule, lease: &mut Lease) {
@@ -214,6 +243,8 @@ impl State {
         let hold = lease.hold.get_or_insert_with(|| self.admission.hold(now));
         let is_held = match rule {
             Rule::Release0_8 | Rule::TimerOnlyQueues => None,
+            // The pause is planned in a copy, and so never begins.
+            Rule::NoPause => self.admission.clone().held_until(hold, STEP * LIMIT, now),
             Rule::TimerWithoutLimit => self.admission.held_until(hold, STEP * END, now),
             _ => self.admission.held_until(hold, STEP * LIMIT, now),
         };
@@ -233,9 +264,10 @@ impl State {
         self.lease.as_ref().map_or(0, delay)
     }
 
-    fn is_overtaken(&self) -> bool {
-        let is_alive = (self.lease.as_ref()).is_some_and(|it| it.holder != Holder::Dead);
-        is_alive && self.first == Some(Command::Tick)
+    /// The holder of the lease, if the timer has fired first.
+    fn overtaken(&self) -> Option<Holder> {
+        let holder = self.lease.as_ref().map(|it| it.holder);
+        holder.filter(|_| self.first == Some(Command::Tick))
     }
 }
 
@@ -245,27 +277,32 @@ impl Model for Overload {
 
     fn init_states(&self) -> Vec<State> {
         let loads = [
-            (1, true, true),
-            (3, false, true),
-            (3, true, false),
-            (3, true, true),
-            (6, true, true),
+            (1, true, true, 0),
+            (3, false, true, 0),
+            (3, true, false, 0),
+            (3, true, true, 0),
+            (6, true, true, 0),
+            (1, true, true, 18),
         ];
-        let state = |(rate, gives_up, uses_follower)| State {
+        let state = |(rate, gives_up, uses_follower, looping)| State {
             load: Load {
                 rate,
                 gives_up,
                 uses_follower,
+                looping,
             },
             step: 0,
             admission: Admission::new(LEADER),
             log: VecDeque::new(),
+            pausing: Vec::new(),
             lease: None,
             first: None,
             has_refused: false,
             wasted_at: 0,
         };
-        loads.map(state).into()
+        let mut states = Vec::from(loads.map(state));
+        states.retain(|it| self.0 != Rule::NoPause || it.load.looping > 0);
+        states
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -325,23 +362,28 @@ impl Model for Overload {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let answers = Property::always(ANSWERS, |_, it: &State| it.wasted_at < SETTLED);
+        let answers = Property::always(ANSWERS, |_, it: &State| {
+            let is_at_limit = |lease: &Lease| it.wasted_at >= lease.deadline + LIMIT;
+            it.wasted_at < SETTLED || it.lease.as_ref().is_some_and(is_at_limit)
+        });
         let pile = Property::always(PILE, |_, it: &State| {
             let abandoned = it
                 .log
                 .iter()
                 .filter(|work| it.load.is_late(**work, it.step));
-            let callers = (TIMEOUT + 1) * it.load.rate / 2 + 2;
+            let callers = (TIMEOUT + 1) * it.load.rate / 2 + 2 + it.load.looping;
             abandoned.count() <= LOG as usize
                 && (!it.load.gives_up || it.admission.queued() <= callers as usize)
         });
-        let renewal = Property::always(RENEWAL, |_, it: &State| {
-            !it.is_overtaken() || it.delay() >= LIMIT
+        let renewal = Property::always(RENEWAL, |_, it: &State| match it.overtaken() {
+            Some(Holder::Patient) => false,
+            Some(Holder::Hurried) => it.delay() >= LIMIT,
+            Some(Holder::Dead) | None => true,
         });
         let delay = Property::always(DELAY, |_, it: &State| it.delay() <= LOG + SECOND + LIMIT);
         // A variant is checked only for the promise that it is known to break.
         match self.0 {
-            Rule::Release0_8 | Rule::TimerOnlyQueues => vec![renewal],
+            Rule::Release0_8 | Rule::TimerOnlyQueues | Rule::NoPause => vec![renewal],
             Rule::Release0_9 => vec![answers],
             Rule::TimerWithoutLimit => vec![delay],
             Rule::NoWindow => vec![pile],
@@ -351,7 +393,7 @@ impl Model for Overload {
                 renewal,
                 delay,
                 Property::always(NEEDLESS, |_, it: &State| {
-                    !it.has_refused || (it.load.gives_up && it.load.rate > 2)
+                    !it.has_refused || (it.load.gives_up && it.load.is_overload())
                 }),
                 Property::sometimes("a retried renewal precedes the timer", |_, it: &State| {
                     let is_retry =
