@@ -116,6 +116,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Data for AddedMachine<S> {
 
     async fn import(&self, record: Bytes) -> Result<(), Status> {
         let room = self.replica.check_room();
+        let room = room.map_err(|full| self.replica.node().explain_no_room(full));
         room.map_err(|why| NO_ROOM.status(Code::ResourceExhausted, why))?;
         match self.replica.apply(decode::<S>(record)?).await {
             Ok(_) => Ok(()),

@@ -181,6 +181,7 @@ impl Records for RecordsService {
         let ImportRequest { name, record } = request.into_inner();
         // Only the data knows its leader, if it has one. After this refusal, the client tries another member.
         let room = self.node.check_leaderless_room();
+        let room = room.map_err(|full| self.node.explain_no_room(full));
         room.map_err(|why| NO_ROOM.status(Code::ResourceExhausted, why))?;
         self.find(&name)?.import(record).await?;
         Ok(Response::new(ImportResponse {}))

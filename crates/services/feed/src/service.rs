@@ -101,7 +101,8 @@ impl Service for FeedService {
             return Err(elsewhere(stall.message, ""));
         }
         let room = self.feed.node().check_minority_room();
-        room.map_err(|full| NO_ROOM.status(Code::ResourceExhausted, full))?;
+        let room = room.map_err(|full| self.feed.node().explain_no_room(full));
+        room.map_err(|why| NO_ROOM.status(Code::ResourceExhausted, why))?;
         let published = self.feed.publish_messages(request, &messages).await;
         let published = published.map_err(refusal)?;
         let response = proto::PublishResponse {

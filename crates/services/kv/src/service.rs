@@ -199,8 +199,9 @@ impl KvService {
             return Ok(());
         }
         let room = self.replica.check_room();
-        // Not "exhausted", which clients take for a moment's matter and try again.
-        room.map_err(|full| NO_ROOM.status(Code::FailedPrecondition, full))
+        let room = room.map_err(|full| self.replica.node().explain_no_room(full));
+        // Clients would take `ResourceExhausted` for a brief overload, and retry.
+        room.map_err(|why| NO_ROOM.status(Code::FailedPrecondition, why))
     }
 
     /// The client address of a member.

@@ -55,7 +55,8 @@ impl Service for RegisterService {
             return Err(elsewhere(stall.message, ""));
         }
         let room = self.registers.node().check_leaderless_room();
-        room.map_err(|full| NO_ROOM.status(Code::ResourceExhausted, full))?;
+        let room = room.map_err(|full| self.registers.node().explain_no_room(full));
+        room.map_err(|why| NO_ROOM.status(Code::ResourceExhausted, why))?;
         let held = self.registers.propose(key, value).await;
         let other = match held.map_err(refusal)? {
             Held::Proposed => None,

@@ -237,6 +237,36 @@ impl Node {
         self.check_voters(None, &self.cluster_voters(), Some)
     }
 
+    /// The text of a refusal for a client. It also names the absent voters if they would complete a majority with room.
+    #[doc(hidden)]
+    pub fn explain_no_room(&self, refusal: NoRoom) -> String {
+        let (voters, mut with_room, mut absent) = (self.cluster_voters(), 0, Vec::new());
+        for &voter in &voters {
+            match self.room_at(voter, None) {
+                (true, None) => with_room += 1,
+                (false, None) => absent.push(format!("member {} is down or behind", voter.0)),
+                (_, Some(_)) => {}
+            }
+        }
+        let missing = majority(voters.len()).saturating_sub(with_room);
+        if missing == 0 || absent.len() < missing {
+            return refusal.to_string();
+        }
+        let absent = absent.join(", and ");
+        format!("{refusal}; a majority would have room, but {absent}")
+    }
+
+    /// Whether `voter` works, apart from a shortage, and its shortage.
+    fn room_at(&self, voter: NodeId, leader: Option<NodeId>) -> (bool, Option<NoRoom>) {
+        match voter == self.id() {
+            true => (
+                Some(voter) == leader || !self.is_behind(),
+                self.check_room().err(),
+            ),
+            false => self.peer_room(voter),
+        }
+    }
+
     fn cluster_voters(&self) -> Vec<NodeId> {
         let mut voters = Vec::from_iter(self.members().into_keys());
         for replica in self.replica_states() {
@@ -265,13 +295,7 @@ impl Node {
     ) -> Result<(), E> {
         let (mut with_room, mut refusal) = (0, None);
         for &voter in voters {
-            let (is_working, shortage) = match voter == self.id() {
-                true => (
-                    Some(voter) == leader || !self.is_behind(),
-                    self.check_room().err(),
-                ),
-                false => self.peer_room(voter),
-            };
+            let (is_working, shortage) = self.room_at(voter, leader);
             match shortage.and_then(select) {
                 Some(full) if Some(voter) == leader => return Err(full),
                 Some(full) => refusal = Some(full),

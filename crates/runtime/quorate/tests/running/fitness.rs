@@ -95,12 +95,18 @@ async fn every_member_requires_room_at_the_leader_and_at_a_majority() {
     sleep(3 * SECOND).await;
     assert_eq!(cluster[leader].check_space().unwrap_err().member, short);
     assert_eq!(cluster.node(leader).check_room(), Ok(()));
+    let explain = || {
+        let refusal = cluster[leader].check_room().unwrap_err();
+        cluster.node(leader).explain_no_room(refusal)
+    };
+    let absent = format!("but member {} is down or behind", other.0);
+    assert!(explain().ends_with(&absent), "{}", explain());
 
     cluster.heal_all();
     cluster.node(other).limit_memory(1);
     sleep(5 * SECOND).await;
     assert_eq!(refusals(&cluster), [None; 3]);
-    assert!(cluster[leader].check_room().is_err());
+    assert!(!explain().contains("is down"), "{}", explain());
     set_short(&cluster, short, false);
     cluster.node(short).limit_memory(1);
     sleep(3 * SECOND).await;

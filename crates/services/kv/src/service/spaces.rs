@@ -72,7 +72,7 @@ impl LevelsService {
         let node = self.kv.replica.node();
         let refusal = |full: quorate::node::NoRoom| match node.check_majority_room() {
             Ok(()) => NO_ROOM.attach(quorate_client::elsewhere(format!("{NO_ROOM}{full}"), "")),
-            Err(_) => NO_ROOM.status(Code::FailedPrecondition, full),
+            Err(_) => NO_ROOM.status(Code::FailedPrecondition, node.explain_no_room(full)),
         };
         node.check_minority_room().map_err(refusal)
     }
