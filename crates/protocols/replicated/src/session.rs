@@ -309,6 +309,20 @@ impl<S: StateMachine> Replicated<S> {
         id
     }
 
+    /// The outcome that a retry of this command would get. Returns `None` if the command would be applied.
+    pub fn outcome_of(&self, session: SessionId, sequence: u64) -> Option<Outcome<S::Response>> {
+        let Some(session) = self.sessions.get(&session) else {
+            return Some(Outcome::Expired);
+        };
+        match &session.last {
+            Some((last, response)) if *last == sequence => {
+                Some(Outcome::Repeated(response.clone()))
+            }
+            Some((last, _)) if *last > sequence => Some(Outcome::Superseded),
+            _ => None,
+        }
+    }
+
     /// Applies a session's command unless it was applied before.
     #[inline]
     pub fn write(

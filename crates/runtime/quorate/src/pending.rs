@@ -135,11 +135,12 @@ impl<R: Eq + Hash, A> Pending<R, A> {
     ///
     /// See [`Rejected`].
     pub fn enter(&self, request: R, bytes: usize) -> Result<Entered<A>, Rejected> {
-        self.enter_with(request, bytes, None, false)
+        self.enter_with(request, bytes, None, false, false)
     }
 
     /// Like [`Pending::enter`]. `reminder` is woken once if the request is still pending at the second call of [`Pending::remind`].
-    /// A request that `is_urgent` is accepted also during [`Pending::finish`].
+    /// A request that `is_urgent` is accepted also during [`Pending::finish`]. One that `uses_reserve` is refused only an eighth
+    /// beyond the limit on requests, so that the others cannot keep it out.
     #[inline]
     pub(crate) fn enter_with(
         &self,
@@ -147,6 +148,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         bytes: usize,
         reminder: Option<Waker>,
         is_urgent: bool,
+        uses_reserve: bool,
     ) -> Result<Entered<A>, Rejected> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.waiting.lock();
@@ -160,7 +162,9 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         }
         // One beyond the limit still has to get through when it is alone.
         let too_long = waiting.bytes > 0 && waiting.bytes.saturating_add(bytes) > self.limit_bytes;
-        let is_full = too_long || waiting.requests.len() >= self.limit;
+        let pending = waiting.requests.len();
+        let is_full = (too_long || pending >= self.limit)
+            && (!uses_reserve || pending.saturating_sub(self.limit) >= self.limit.div_ceil(8));
         if reminder.is_some() && !std::mem::replace(&mut waiting.has_reminders, true) {
             self.needs_reminders.notify_one();
         }
@@ -171,7 +175,7 @@ impl<R: Eq + Hash, A> Pending<R, A> {
                 (earlier.answer, earlier.reminder) = (sender, reminder);
                 Ok(Entered { answer, new: false })
             }
-            Entry::Vacant(_) if is_full => Err(waiting.refuse(match too_long {
+            Entry::Vacant(_) if is_full => Err(waiting.refuse(match too_long && !uses_reserve {
                 true => Full::Bytes(self.limit_bytes),
                 false => Full::Requests(self.limit),
             })),
@@ -231,13 +235,9 @@ impl<R: Eq + Hash, A> Pending<R, A> {
         due.into_iter().for_each(Waker::wake);
     }
 
-    /// Fails if less than an eighth of the limit on requests is left.
-    pub(crate) fn check_reserve(&self) -> Result<(), Rejected> {
-        let (mut waiting, most) = (self.waiting.lock(), self.limit - self.limit / 8);
-        match waiting.requests.len() > most {
-            true => Err(waiting.refuse(Full::Requests(most))),
-            false => Ok(()),
-        }
+    /// Whether the limit on requests is reached.
+    pub(crate) fn is_full(&self) -> bool {
+        self.len() >= self.limit
     }
 
     /// Records and logs a refusal by a limit outside of this map.
@@ -416,8 +416,9 @@ mod tests {
             Pending::new(8, 100),
             std::sync::Arc::new(Wakes(Mutex::new(0))),
         );
-        let _answers = [1, 2]
-            .map(|request: u8| pending.enter_with(request, 0, Some(wakes.clone().into()), false));
+        let _answers = [1, 2].map(|request: u8| {
+            pending.enter_with(request, 0, Some(wakes.clone().into()), false, false)
+        });
         assert!(pending.needs_reminders().await);
         pending.remind();
         pending.answer(&1, 'a');

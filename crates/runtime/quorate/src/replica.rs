@@ -182,6 +182,7 @@ use parking_lot::Mutex;
 use quorate_process::task::Boxed;
 use requests::anywhere::Query;
 use requests::relay::Relay;
+use requests::retries::Lookups;
 use requests::sessions::Sessions;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Once};
@@ -249,6 +250,7 @@ struct Inner<S: StateMachine> {
     engine: EngineHandle<S>,
     relay: Relay<S>,
     sessions: Sessions,
+    lookups: Lookups<S::Response>,
     /// Queries that this member's state will answer.
     queries: mpsc::Sender<Query<S>>,
     /// Whether [`Replica::ready`] has succeeded since the start.

@@ -5,8 +5,8 @@
 
 use super::SubmitError;
 use super::engine::{Engine, EngineHandle};
-use super::outputs::Shared;
-use crate::pending::Full;
+use super::outputs::{self, Shared};
+use crate::pending::{Entered, Full, Rejected};
 use crate::spans::Fallible;
 use crate::{NodeId, StateMachine};
 use parking_lot::Mutex;
@@ -14,6 +14,7 @@ use quorate_admission::{Admission, Next, Verdict};
 use quorate_raft::{Command, Request};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
+use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -98,6 +99,31 @@ impl<S: StateMachine> Shared<S> {
         self.backlog.is_behind.load(Relaxed)
     }
 
+    /// Registers `request` as pending. Commands cannot keep out the other requests: reads, new sessions and hand-overs.
+    #[inline]
+    pub(super) fn enter(
+        &self,
+        request: Request,
+        bytes: usize,
+        reminder: Option<Waker>,
+        is_urgent: bool,
+    ) -> Result<Entered<outputs::Verdict<S>>, Rejected> {
+        let is_command = matches!(request, Request::Write { .. });
+        let entered = (self.waiting).enter_with(request, bytes, reminder, is_urgent, !is_command);
+        if entered.is_err() && is_command {
+            self.note_rejection();
+        }
+        entered
+    }
+
+    /// Makes timers wait for the retry of a command that has found the queue full.
+    #[cold]
+    fn note_rejection(&self) {
+        if self.is_behind() && self.waiting.is_full() {
+            self.backlog.queue.lock().note_refusal(self.backlog.now());
+        }
+    }
+
     /// See [`Admission::note_abandoned`].
     pub(super) fn note_abandoned(&self) {
         self.backlog.queue.lock().note_abandoned();
@@ -133,20 +159,11 @@ impl<S: StateMachine> Shared<S> {
         if !is_new || self.leader() != Some(self.id) {
             return Some(command);
         }
-        let refusal = match queue.offer(is_essential, now) {
+        match queue.offer(is_essential, now) {
             Verdict::Enter => return Some(command),
-            Verdict::Refuse => self.decline(OVERLOADED),
-            // A full queue must not keep out reads, new sessions and hand-overs.
-            Verdict::Wait if let Err(rejected) = self.waiting.check_reserve() => {
-                queue.note_refusal(now);
-                rejected.into()
-            }
-            Verdict::Wait => {
-                queue.push(request, (command, wait()), from, now);
-                return None;
-            }
-        };
-        self.waiting.answer(&request, Err(refusal));
+            Verdict::Refuse => self.waiting.answer(&request, Err(self.decline(OVERLOADED))),
+            Verdict::Wait => queue.push(request, (command, wait()), from, now),
+        }
         None
     }
 

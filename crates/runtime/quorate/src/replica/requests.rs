@@ -22,5 +22,6 @@ pub(super) mod batches;
 pub(super) mod leader;
 pub(super) mod relay;
 pub(super) mod reminders;
+pub(super) mod retries;
 pub(super) mod sessions;
 pub(super) mod terms;

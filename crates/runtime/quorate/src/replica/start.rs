@@ -9,6 +9,7 @@ use super::members::origin::{self, Origin};
 use super::members::roster::RosterUpdates;
 use super::outputs::{Outputs, Shared};
 use super::requests::relay::Relay;
+use super::requests::retries::Lookups;
 use super::requests::sessions::Sessions;
 use super::requests::{announce, anywhere, reminders};
 use super::snapshots::{Growth, Rooms, Snapshots};
@@ -317,6 +318,7 @@ where
             engine,
             relay,
             sessions: Sessions::new(sessions.min(tuning.max_waiting)),
+            lookups: Lookups::new(),
             queries,
             caught_up: AtomicBool::new(false),
             is_past_start: AtomicBool::new(false),

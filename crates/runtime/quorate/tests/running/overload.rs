@@ -1,6 +1,7 @@
 //! Replicas whose callers submit more than they can apply.
 
 mod followers;
+mod full;
 mod leases;
 mod room;
 mod timeouts;
@@ -184,9 +185,10 @@ fn a_member_names_the_limit_that_has_refused_a_request() {
         let cluster = in_memory(tuning).await;
         let (leader, follower) = roles(&cluster).await;
         let [near, far] = [leader, follower].map(|id| Caller::of(&cluster[id]));
-        for caller in [&near, &far] {
-            at_once(caller, 2, 0).join_all().await;
-        }
+        // The first read of the timers' job counts as pending too, so the first commands may be refused.
+        far.insist(Command::Work { ms: 0 }).await;
+        near.insist(Command::Work { ms: 0 }).await;
+        at_once(&near, 2, 0).join_all().await;
         cluster
             .ids()
             .into_iter()

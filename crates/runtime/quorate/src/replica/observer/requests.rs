@@ -130,7 +130,25 @@ impl<S: StateMachine<Command: Wire>> Observer<S> {
         };
         let mut attempts = Attempts::default();
         let written = timeout(self.0.request_timeout, self.write(write, &mut attempts)).await;
-        Ok(self.conclude(written.ok(), attempts)?)
+        match self.conclude(written.ok(), attempts) {
+            Err(ObserverError::Busy) => {}
+            result => return Ok(result?),
+        }
+        Ok(Box::pin(self.outcome_after_refusal(session, sequence)).await?)
+    }
+
+    /// The result of a command that was refused as busy. An earlier attempt may have been applied, which only a read can show.
+    async fn outcome_after_refusal(
+        &self,
+        session: SessionId,
+        sequence: u64,
+    ) -> Result<Outcome<S::Response>, ObserverError> {
+        let caught_up = self.ready(self.0.request_timeout).await;
+        caught_up.map_err(|_| ObserverError::Unknown)?;
+        let machine = self.0.shared.machine.read();
+        let machine = machine.map_err(|_| ObserverError::Unknown)?;
+        let outcome = machine.replicated().outcome_of(session, sequence);
+        outcome.ok_or(ObserverError::Busy)
     }
 
     /// The result of a request, which is `None` after its timeout.

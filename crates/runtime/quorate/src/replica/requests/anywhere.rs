@@ -118,14 +118,20 @@ where
     ///
     /// # Errors
     ///
-    /// See [`RequestError`].
-    pub fn apply_in(
+    /// See [`RequestError`]. An error describes this attempt, so an earlier one that has ended as unknown may still take effect. But
+    /// a command that was applied before this call never gets [`RequestError::Busy`].
+    pub async fn apply_in(
         &self,
         session: SessionId,
         sequence: u64,
         command: S::Command,
-    ) -> impl Future<Output = Result<Outcome<S::Response>, RequestError>> {
-        self.apply_in_on(Terms::Ordinary, (session, sequence), command)
+    ) -> Result<Outcome<S::Response>, RequestError> {
+        let request = (session, sequence);
+        match self.apply_in_on(Terms::Ordinary, request, command).await {
+            Err(RequestError::Busy) => {}
+            result => return result,
+        }
+        Box::pin(self.outcome_after_refusal(session, sequence)).await
     }
 
     pub(in crate::replica) async fn apply_in_on(

@@ -205,11 +205,11 @@ where
         span: &WriteSpan,
     ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
         let request = command.request();
-        let waiting = &self.0.shared.waiting;
+        let shared = &self.0.shared;
         // A leader that stops hands over after it has begun to refuse other requests.
-        let entered = waiting.enter_with(request, bytes, None, request == Request::HandOver)?;
+        let entered = shared.enter(request, bytes, None, request == Request::HandOver)?;
         let submitted = self.submit_in_turn(command, from, entered.new, is_essential, span);
-        submitted.inspect_err(|_| waiting.forget(&request))?;
+        submitted.inspect_err(|_| shared.waiting.forget(&request))?;
         Ok(entered.answer)
     }
 
@@ -260,6 +260,7 @@ where
                         && !before
                         && !has_room()
                     {
+                        self.reserve_for_retry(&mut reservation);
                         return Err(span.refused(shared.decline(ROOM_LOST)));
                     }
                     let reminder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
@@ -613,8 +614,8 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Place<'_, S> {
         reminder: Waker,
         may_be_taken: bool,
     ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
-        let waiting = &self.relay.shared().waiting;
-        let entered = waiting.enter_with(self.request, bytes, Some(reminder), may_be_taken)?;
+        let shared = self.relay.shared();
+        let entered = shared.enter(self.request, bytes, Some(reminder), may_be_taken)?;
         (self.state, self.is_repetition) = (State::Entered, !entered.new);
         Ok(entered.answer)
     }

@@ -127,13 +127,19 @@ impl<S: Store> StoredReplica<S> {
     ///
     /// See [`RequestError`]. [`RequestError::ResponseLost`] means that the command was applied, but its response is
     /// [no longer kept](super::StoreOptions::answer_bytes).
-    pub fn apply_in(
+    pub async fn apply_in(
         &self,
         session: SessionId,
         sequence: u64,
         command: S::Command,
-    ) -> impl Future<Output = Result<Outcome<S::Response>, RequestError>> {
-        self.apply_in_on(Terms::Ordinary, (session, sequence), command)
+    ) -> Result<Outcome<S::Response>, RequestError> {
+        let request = (session, sequence);
+        match self.apply_in_on(Terms::Ordinary, request, command).await {
+            Err(RequestError::Busy) => {}
+            result => return result,
+        }
+        let outcome = Box::pin(self.log().outcome_after_refusal(session, sequence)).await?;
+        with_response(&self.0.copy, session, outcome).await
     }
 
     pub(in crate::replica) async fn apply_in_on(
@@ -224,9 +230,7 @@ impl<S: Store> StoredReplica<S> {
                 && !terms.keeps_waiting(command.size_bytes())
                 && !backlog.may_pause(began.elapsed())
             {
-                if let Some(reservation) = &mut reservation {
-                    reservation.is_refused = true;
-                }
+                log.0.relay.reserve_for_retry(&mut reservation);
                 break Err(log.0.shared.decline(OVERLOADED));
             }
             paused.get_or_insert_with(|| {

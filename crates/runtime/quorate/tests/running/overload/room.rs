@@ -3,6 +3,7 @@
 use super::worker::{Caller, Command, SECOND, at_once, in_stores};
 use crate::fitness::limit_disk;
 use quorate::RequestError;
+use quorate::replica::Terms;
 use quorate::stored::StoreOptions;
 use quorate::task::SpawnBoxed;
 use quorate::testing::simulate;
@@ -47,5 +48,24 @@ fn waiting_puts_stay_out_of_the_log_once_a_shortage_begins() {
         }
         assert!(cluster[leader].check_space().is_err());
         assert_eq!(callers[0].apply(put).await, Ok(()));
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn a_timer_waits_for_the_retry_of_a_command_that_has_lost_its_room() {
+    simulate(1, async || {
+        let (cluster, leader, follower) = in_stores(StoreOptions::default()).await;
+        let replica = &cluster[follower];
+        replica.apply(Command::Set(0, SECOND)).await.unwrap();
+        sleep(SECOND / 2).await;
+        let (ms, value) = (0, vec![1; 1_000]);
+        let has_room = || false;
+        let refused = replica.apply_on(Terms::Storing(&has_room), Command::Put { ms, value });
+        assert_eq!(refused.await, Err(RequestError::Busy));
+        sleep(SECOND + SECOND / 2).await;
+        replica.apply(Command::Set(0, 60 * SECOND)).await.unwrap();
+        let fired = cluster[leader].query(|it| it.state.fired.clone()).await;
+        assert_eq!(fired, Ok(vec![]));
     });
 }

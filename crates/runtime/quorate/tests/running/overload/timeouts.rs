@@ -1,6 +1,7 @@
 //! Independent callers that arrive faster than the leader can apply their commands, and that each wait for three seconds.
 
 use super::worker::{Caller, Command, SECOND, in_memory, in_stores, observe, roles};
+use quorate::replica::Outcome;
 use quorate::stored::StoreOptions;
 use quorate::task::SpawnBoxed;
 use quorate::testing::simulate;
@@ -99,7 +100,9 @@ fn the_retry_of_a_command_in_the_log_is_not_refused() {
         let (leader, _) = roles(&cluster).await;
         let (replica, callers) = (&cluster[leader], [Caller::of(&cluster[leader])]);
         let session = replica.new_session().await.unwrap();
-        let attempt = || Box::pin(replica.apply_in(session, 1, Command::Work { ms: 400 }));
+        let command = Command::Work { ms: 400 };
+        // Unlike `apply_in`, this call reports a refusal at once.
+        let attempt = || Box::pin(replica.as_leader().write(session, 1, command.clone()));
         let _earlier = call_for(15, &callers).await;
         // After a second, an accepted command has left the queue, but is not applied yet.
         let mut first = attempt();
@@ -114,7 +117,8 @@ fn the_retry_of_a_command_in_the_log_is_not_refused() {
         }
         sleep(SECOND / 1000).await;
         drop(first);
-        assert_eq!(attempt().await.err(), None);
+        let retry = replica.apply_in(session, 1, command.clone());
+        assert_eq!(retry.await, Ok(Outcome::Applied(())));
     });
 }
 

@@ -249,11 +249,12 @@ impl Caller {
 }
 
 /// Submits `count` commands of `ms`, which must succeed.
+#[track_caller]
 pub(super) fn at_once(caller: &Caller, count: usize, ms: u64) -> JoinSet<()> {
-    let mut calls = JoinSet::new();
+    let (mut calls, place) = (JoinSet::new(), std::panic::Location::caller());
     for _ in 0..count {
         let call = caller.apply(Command::Work { ms });
-        calls.spawn_boxed(async move { call.await.unwrap() });
+        calls.spawn_boxed(async move { assert_eq!(call.await, Ok(()), "submitted at {place}") });
     }
     calls
 }

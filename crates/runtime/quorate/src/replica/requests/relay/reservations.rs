@@ -30,7 +30,7 @@ pub(in crate::replica) struct Reservation<'a, S: StateMachine<Command: Wire, Que
     began: Instant,
     repeat_at: Instant,
     /// Whether the caller was refused, and may retry with a new call.
-    pub(in crate::replica) is_refused: bool,
+    is_refused: bool,
 }
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> Relay<S> {
@@ -58,6 +58,18 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Relay<S> {
                 true => OWN_VALIDITY,
                 false => self.0.attempt_timeout * MISSED_REPETITIONS,
             });
+        }
+    }
+
+    /// Like [`Relay::reserve`] for a caller that is refused. The reservation outlasts `slot` by the time for a retry.
+    #[cold]
+    pub(in crate::replica) fn reserve_for_retry<'a>(
+        &'a self,
+        slot: &mut Option<Box<Reservation<'a, S>>>,
+    ) {
+        self.reserve(slot);
+        if let Some(reservation) = slot {
+            reservation.is_refused = true;
         }
     }
 }
@@ -123,7 +135,10 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
                 Full::Other("this member is far behind, and its callers have given up commands");
             let result = match shared.may_forward(turn) {
                 true => Ok(()),
-                false => Err(shared.waiting.refuse(full).into()),
+                false => {
+                    self.0.relay.reserve_for_retry(&mut reservation);
+                    Err(shared.waiting.refuse(full).into())
+                }
             };
             end_as(span, result, error_type)
         })
