@@ -22,6 +22,9 @@ const WORK_MS: RangeInclusive<u64> = 50..=200;
 /// The time that the commands of all workers take together. Each worker has one at a time.
 const BACKLOG_MS: RangeInclusive<u64> = 3000..=5000;
 
+/// The timeout of the workers in half of the loads. It allows for six commands, and is shorter than their wait in the queue.
+const CALL_TIMEOUT_MS: RangeInclusive<u64> = 1500..=2500;
+
 impl Groups {
     fn submit(&self, node: Node, group: &str, command: Command) -> Result<usize, Failure> {
         match protocol::ask(node, &Request::Submit(group.to_owned(), command))? {
@@ -86,12 +89,17 @@ impl Lessor for Groups {
     }
 
     fn load(&self, nodes: &[Node], time: Duration, rng: &mut Rng) {
-        let (work_ms, end) = (rng.u64(WORK_MS), self.world.now() + time);
-        let workers = (rng.u64(BACKLOG_MS) / work_ms) as usize / nodes.len();
+        let (work_ms, backlog_ms) = (rng.u64(WORK_MS), rng.u64(BACKLOG_MS));
+        let timeout = (rng.bool()).then(|| Duration::from_millis(rng.u64(CALL_TIMEOUT_MS)));
+        // Timers wait while calls are refused, and only a longer load brings them to their limit.
+        let factor: u32 = if timeout.is_some() { 2 } else { 1 };
+        let end = self.world.now() + time * factor;
+        let workers = (backlog_ms * u64::from(factor) / work_ms) as usize / nodes.len();
         let group = self.main_group;
-        self.world.count("overload", &format!("load on {group}"));
+        let callers = timeout.map_or("", |_| " by callers with timeouts");
+        (self.world).count("overload", &format!("load on {group}{callers}"));
         self.world.note(&format!(
-            "at each, {workers} workers send commands of {work_ms} ms to {group}"
+            "at each, {workers} workers send commands of {work_ms} ms to {group}, with the timeout {timeout:?}"
         ));
         let switch = format!("load-{}", self.next.fetch_add(1, Ordering::Relaxed));
         let work = Work {
@@ -99,7 +107,7 @@ impl Lessor for Groups {
             switch: self.world.directory().join(switch),
         };
         fs::write(&work.switch, "").expect("the test's host has no faults");
-        let request = &Request::StartWorkers(group.to_owned(), workers, work.clone());
+        let request = &Request::StartWorkers(group.to_owned(), workers, work.clone(), timeout);
         thread::scope(|scope| {
             for &node in nodes {
                 // A member that is down has no workers.
@@ -108,6 +116,13 @@ impl Lessor for Groups {
             thread::sleep(end.saturating_sub(self.world.now()));
             fs::remove_file(&work.switch).expect("the test's host has no faults");
         });
+        for &node in nodes.iter().filter(|_| timeout.is_some()) {
+            if let Ok(Response::Answer(refusals)) = protocol::ask(node, &Request::CountRefusals) {
+                for _ in 0..refusals {
+                    self.world.count("overload", "call refused as too late");
+                }
+            }
+        }
     }
 }
 

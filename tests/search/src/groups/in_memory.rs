@@ -79,6 +79,10 @@ impl InMemory {
         }
     }
 
+    pub(super) fn why_busy(&self) -> Option<String> {
+        self.0.why_busy()
+    }
+
     pub(super) async fn submit(&self, command: Command) -> Result<usize, Failure> {
         check_space(&command, self.0.check_space())?;
         Ok(self.0.apply(command).await?.0[0] as usize)

@@ -16,12 +16,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 pub(super) const MEMBERS: usize = 3;
 
@@ -72,6 +73,8 @@ struct Member {
     in_memory: Option<InMemory>,
     /// The names of the groups that the faults of stores leave alone.
     spared: Arc<Mutex<BTreeSet<String>>>,
+    /// See [`Request::CountRefusals`].
+    refusals: Arc<AtomicUsize>,
 }
 
 /// The set of this process, for restarting its groups.
@@ -253,6 +256,7 @@ impl Member {
             set,
             in_memory,
             spared,
+            refusals: Arc::default(),
         })
     }
 
@@ -284,12 +288,29 @@ impl Member {
         }
     }
 
-    async fn work(self, name: String, work: Work) {
+    async fn work(self, name: String, work: Work, call_timeout: Option<Duration>) {
         while work.switch.exists() {
-            if (self.submit(&name, Command::Work(work.clone())).await).is_err() {
+            let call = self.submit(&name, Command::Work(work.clone()));
+            let result = match call_timeout {
+                Some(time) => timeout(time, call).await,
+                None => Ok(call.await),
+            };
+            if let Ok(Err(failure)) = result {
+                if matches!(failure, Failure::Refused(_)) && self.is_leader_overloaded(&name) {
+                    self.refusals.fetch_add(1, Ordering::Relaxed);
+                }
                 sleep(RETRY_PAUSE).await;
             }
         }
+    }
+
+    /// Whether the latest refusal in a group was of a command that would have been applied too late.
+    fn is_leader_overloaded(&self, name: &str) -> bool {
+        let why = match self.in_memory(name) {
+            Some(group) => group.why_busy(),
+            None => self.group(name).and_then(|it| it.log().why_busy()),
+        };
+        why.is_some_and(|it| it.contains("the leader is overloaded"))
     }
 
     async fn answer(&self, request: Request) -> Reply {
@@ -317,11 +338,22 @@ impl Member {
             Request::Submit(name, command) => {
                 self.submit(&name, command).await.map(Response::Answer)
             }
-            Request::StartWorkers(name, count, work) => {
-                for _ in 0..count {
-                    task::spawn_in_test(self.clone().work(name.clone(), work.clone()));
+            Request::StartWorkers(name, count, work, call_timeout) => {
+                for number in 0..count as u32 {
+                    // A leader that is not behind yet would accept a burst, and timeouts at the same moment would count as one.
+                    let delay = call_timeout.map(|_| work.time / 2 * number);
+                    let worker = self.clone().work(name.clone(), work.clone(), call_timeout);
+                    task::spawn_in_test(async move {
+                        if let Some(delay) = delay {
+                            sleep(delay).await;
+                        }
+                        worker.await;
+                    });
                 }
                 Ok(Response::Done)
+            }
+            Request::CountRefusals => {
+                Ok(Response::Answer(self.refusals.swap(0, Ordering::Relaxed)))
             }
             Request::Group(name, call) if let Some(group) = self.in_memory(&name) => {
                 group.call(call).await

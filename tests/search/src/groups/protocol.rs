@@ -35,8 +35,11 @@ pub(super) enum Request {
     Group(String, Call),
     /// Applies a command to a group.
     Submit(String, Command),
-    /// Starts so many callers. Each sends the work to a group again and again, while its switch exists.
-    StartWorkers(String, usize, Work),
+    /// Starts so many callers. Each sends the work to a group again and again, while its switch exists. With a timeout,
+    /// they give up their calls after that time.
+    StartWorkers(String, usize, Work, Option<Duration>),
+    /// Answers with the number of the workers' calls that an overloaded leader has refused since the previous such request.
+    CountRefusals,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
