@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the figures of the manual beside the peers, and writes them into its pages.
 
-The command first builds the programs that are not given as options. Measuring then takes about 45 minutes, on an idle
+The command first builds the programs that are not given as options. Measuring then takes about an hour, on an idle
 machine with Linux. Only a complete run writes the manual, unless --write is given. docs/benchmarks.md explains the method.
 """
 
@@ -21,6 +21,7 @@ from suite import (
     WORK,
     checkers,
     collector,
+    growth,
     independent,
     machine,
     openraft,
@@ -42,6 +43,8 @@ class Part:
     programs: list[str]
     # The README repeats figures of this part.
     is_in_headline: bool = False
+    # After a failure, the part keeps its samples, and `--from` measures only the missing ones.
+    is_resumable: bool = False
 
 
 # The important parts come first, because the time for repetitions may run out.
@@ -57,6 +60,7 @@ PARTS = {
     "services": Part(stores.services, ["quorate", "etcd"]),
     "tracing": Part(tracing.puts, ["quorate"]),
     "checkers": Part(checkers.checkers, ["quorate", "z3"], is_in_headline=True),
+    "growth": Part(growth.factors, ["quorate", "quorate-etcd", "grpc"], is_resumable=True),
 }
 BASELINE_PARTS = {
     "puts": Part(stores.puts_beside_baseline, ["quorate", "baseline"]),
@@ -78,6 +82,12 @@ def minutes(word: str) -> float:
     return value
 
 
+def size(word: str) -> int:
+    if (value := int(word)) < growth.QUICK_SIZE:
+        raise argparse.ArgumentTypeError(f"{word} is below {growth.QUICK_SIZE}")
+    return value
+
+
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
     add = parser.add_argument
@@ -89,16 +99,26 @@ def parse_options() -> argparse.Namespace:
     add("--quick", action="store_true", help="try the command: one short round of small loads, also on a busy machine")
     add("--data", type=Path, default=WORK, metavar="DIR", help="a folder on the disk to be measured (default: target/figures)")
     add("--repeat-minutes", type=minutes, default=6, metavar="N", help="the time for repeating unstable or disturbed rounds (default: 6)")
+    add = parser.add_argument_group("the part `growth` alone, without writing the manual").add_argument
+    add("--collection", action="append", choices=growth.COLLECTIONS, metavar="NAME", help=f"one of {', '.join(growth.COLLECTIONS)}; may be repeated")
+    add("--size", type=size, metavar="N", help="fill each collection to this size, and to a hundredth of it")
     ready = parser.add_argument_group("ready programs, which should be optimised builds")
     for name in programs.OPTIONS:
         ready.add_argument(f"--{name}", dest=name, type=executable, metavar="PROGRAM")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.collection or options.size:
+        if options.file or set(options.only or []) - {"growth"}:
+            parser.error("--collection and --size cannot be used with --from or with another part")
+        options.only = ["growth"]
+    return options
 
 
 def check_write(options: argparse.Namespace, results: Results) -> None:
     """Fails unless `--write` would leave the manual consistent."""
     if not options.only or options.print or results.is_quick or results.has_baseline:
         raise Failure("--write needs --only, and cannot be used with --print, or for a run with --quick or --baseline")
+    if results.is_partial:
+        raise Failure("--write cannot be used for a run with --collection or --size")
     if repeated := [name for name in [*options.only, *results.finished_parts] if PARTS[name].is_in_headline]:
         raise Failure(f"only a complete run writes {repeated[0]}, because the README repeats its figures")
     if others := [name for name in results.finished_parts if name not in options.only]:
@@ -143,7 +163,7 @@ def measure(options: argparse.Namespace, parts: dict[str, Part], results: Result
             except Exception as error:  # noqa: BLE001
                 print(f"{name} has failed: {error if isinstance(error, Failure) else traceback.format_exc()}", file=sys.stderr)
             finally:
-                if name not in results.finished_parts:
+                if name not in results.finished_parts and not part.is_resumable:
                     results.samples = {table: results.samples[table] for table in results.samples if table in earlier_tables}
                 results.save(file)
             print(f"== {name}: {time.monotonic() - begun:.0f} s; {run.spare_seconds:.0f} s are left for repetitions", flush=True)
@@ -153,13 +173,14 @@ def main() -> None:
     options = parse_options()
     file = options.file or WORK / time.strftime("%Y-%m-%dT%H-%M-%S.json", time.gmtime())
     new = Results(options.quick, bool(options.baseline), {"date": time.strftime("%Y-%m-%d", time.gmtime())})
+    new.collections, new.collection_size = options.collection or [], options.size
     results = Results.load(file) if options.file else new
     if new.is_quick > results.is_quick or new.has_baseline > results.has_baseline:
         raise Failure("--quick and --baseline cannot continue a run that began without them")
     known = BASELINE_PARTS if results.has_baseline else PARTS
     if unknown := set(options.only or []) - set(known):
         raise Failure(f"--baseline has the parts {', '.join(known)}, but not {', '.join(unknown)}")
-    writes_manual = not (options.only or options.print or results.is_quick or results.has_baseline)
+    writes_manual = not (options.only or options.print or results.is_quick or results.has_baseline or results.is_partial)
     if options.write:
         check_write(options, results)
     if writes_manual or options.write:

@@ -58,6 +58,14 @@ def fetch(address: str, path: str, **parameters: object) -> str:
         return str(response.read().decode())
 
 
+def metric(address: str, name: str) -> int:
+    """The value of a metric without labels."""
+    for line in fetch(address, "/metrics").splitlines():
+        if line.startswith(f"{name} "):
+            return round(float(line.split()[1]))
+    raise Failure(f"{address} has no metric {name}")
+
+
 def environment(added: Mapping[str, str] | None) -> dict[str, str]:
     """Leaves out the user's settings of OpenTelemetry, with which the measured programs would export their spans to the user's backend."""
     return {name: value for name, value in os.environ.items() if not name.startswith("OTEL_")} | dict(added or {})
@@ -225,14 +233,14 @@ class Servers:
 
 
 class Store(Servers):
-    """Three members of a key-value store. They may still be electing a leader, which `quorate bench` awaits."""
+    """The members of a key-value store. They may still be electing a leader, which `quorate bench` awaits."""
 
     target: str
 
-    def __init__(self, program: object) -> None:
+    def __init__(self, program: object, count: int) -> None:
         self.program = program
-        self.clients = [free_address() for _ in range(3)]
-        self.peers = [free_address() for _ in range(3)]
+        self.clients = [free_address() for _ in range(count)]
+        self.peers = [free_address() for _ in range(count)]
         self.endpoints = ",".join(self.clients)
 
     def options(self) -> list[str]:
@@ -250,9 +258,12 @@ class Members(Store):
         env: Mapping[str, str] | None = None,
         has_metrics: bool = False,
         has_transactions: bool = False,
+        count: int = 3,
+        settings: str = "",
     ) -> None:
-        super().__init__(program)
-        self.consensus, self.env, self.has_transactions = consensus, env, has_transactions
+        """`settings` has further sections of each member's configuration."""
+        super().__init__(program, count)
+        self.consensus, self.env, self.has_transactions, self.settings = consensus, env, has_transactions, settings
         self.metrics = [free_address() for _ in self.clients] if has_metrics else []
 
     def start(self) -> None:
@@ -260,7 +271,7 @@ class Members(Store):
             f'[members.{number}]\npeer = "{peer}"\nclient = "{client}"\n'
             for number, (peer, client) in enumerate(zip(self.peers, self.clients, strict=True), 1)
         )
-        for number in (1, 2, 3):
+        for number in range(1, len(self.clients) + 1):
             config = self.folder / f"{number}.toml"
             own = f'cluster = "bench"\nid = {number}\ndata = "{self.folder}/{number}"\nconsensus = "{self.consensus}"\n'
             if self.metrics:
@@ -268,7 +279,7 @@ class Members(Store):
             # Release 0.9 refuses this key, so the comparisons with it must not have it.
             if self.has_transactions:
                 own += "unreplicated_transactions = true\n"
-            config.write_text(own + members)
+            config.write_text(own + self.settings + members)
             self.spawn(self.program, "node", "--config", config, env=self.env)
         # Release 0.9 lacks the command, and its members found their cluster by themselves.
         init = [str(self.program), "cluster", "init", "--endpoints", self.endpoints, "--timeout", str(TIMEOUT_SECONDS)]
@@ -286,13 +297,17 @@ class Etcd(Store):
 
     target = "etcd"
 
+    def __init__(self, program: object, count: int = 3, flags: Sequence[str] = ()) -> None:
+        super().__init__(program, count)
+        self.flags = flags
+
     def start(self) -> None:
         cluster = ",".join(f"m{number}=http://{peer}" for number, peer in enumerate(self.peers))
         for number, (peer, client) in enumerate(zip(self.peers, self.clients, strict=True)):
             words = [f"--name=m{number}", f"--data-dir={self.folder}/{number}", f"--initial-cluster={cluster}"]
             words += [f"--listen-client-urls=http://{client}", f"--advertise-client-urls=http://{client}"]
             words += [f"--listen-peer-urls=http://{peer}", f"--initial-advertise-peer-urls=http://{peer}"]
-            self.spawn(self.program, *words, "--log-level=error")
+            self.spawn(self.program, *words, "--log-level=error", *self.flags)
 
     def is_ready(self) -> bool:
         return all(is_listening(client) for client in self.clients)

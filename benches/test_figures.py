@@ -17,7 +17,8 @@ from unittest import mock
 import figures
 import servers
 from servers import Failure
-from suite import ROOT, independent, machine, pages, rounds, tables, tlc
+from suite import ROOT, growth, independent, machine, pages, rounds, tables, tlc
+from suite.growth.probe import Collection, Probe, Request, Setup
 from suite.results import Results, Sample, spread
 
 CALM = {"foreign": 0.0, "stolen": 0.0}
@@ -72,6 +73,7 @@ class Regions(unittest.TestCase):
             ([], Results(False, False), "needs --only"),
             (["independent"], Results(True, False), "--quick"),
             (["independent"], Results(False, True), "--baseline"),
+            (["growth"], Results(False, False, collection_size=200), "--collection or --size"),
             (["independent", "puts"], Results(False, False), "only a complete run writes puts"),
             (["independent"], Results(False, False, finished_parts=["tracing"]), "add `--only tracing`"),
         ):
@@ -141,6 +143,47 @@ class Rounds(unittest.TestCase):
             _, samples = self.compare(math.inf, a=[{"rate": 1, "foreign": 0.5, "stolen": 0}, *rates(100, 101, 102)])
         await_idle.assert_called_once()
         self.assertEqual(samples, {"a": rates(100, 101, 102)})
+
+
+class Growth(unittest.TestCase):
+    def setUp(self) -> None:
+        self.filled: list[str] = []
+        self.missing = {"short": 1, "full": 0}
+        collections = {name: Collection("service", name, 1000, partial(self.fill, name)) for name in self.missing}
+        self.enterContext(mock.patch.object(growth, "COLLECTIONS", collections))
+        self.enterContext(mock.patch.object(growth, "settle"))
+        self.enterContext(mock.patch.object(sys, "path", sys.path.copy()))
+        self.enterContext(mock.patch.object(machine, "is_disturbed", return_value=False))
+        self.output = self.enterContext(contextlib.redirect_stdout(io.StringIO()))
+        file = Path(self.enterContext(tempfile.TemporaryDirectory())) / "results.json"
+        self.growth_run = rounds.Run({"grpc": Path()}, Results(False, False), file, 0)
+
+    def fill(self, name: str, setup: Setup) -> Probe:
+        """Servers whose requests take a microsecond for each item."""
+        self.filled.append(name)
+        costs: list[float] = []
+        send = partial(costs.append, setup.size / 1e6)
+        return Probe(lambda: sum(costs), lambda: setup.size - self.missing[name], {"all": Request(send), "each": Request(send, items=setup.size)})
+
+    def rows(self) -> list[str]:
+        return tables.render(Results.load(self.growth_run.file), "growth").splitlines()[2:]
+
+    def test_a_collection_without_its_size_fails_alone(self) -> None:
+        with self.assertRaisesRegex(Failure, "have failed: short$"):
+            growth.factors(self.growth_run)
+        self.assertIn("short has failed: the collection has 999 items instead of 1000", self.output.getvalue())
+        failed, linear, constant = self.rows()
+        self.assertEqual(failed, "| service | short | **failed** | | | | | |")
+        self.assertEqual(linear, "| service | full | all | 1 000 | 10 | 1 000 | 0 % (3) | 100 |")
+        self.assertEqual(constant, "| service | full | each | 1 000 | 1.0 | 1.0 | 0 % (3) | 1.0 |")
+
+    def test_a_continued_run_measures_only_the_failed_collection(self) -> None:
+        self.assertRaises(Failure, growth.factors, self.growth_run)
+        self.filled.clear()
+        self.missing["short"] = 0
+        growth.factors(self.growth_run)
+        self.assertEqual(self.filled, ["short", "short"])
+        self.assertEqual([row.split(" | ")[1] for row in self.rows()], ["short", "short", "full", "full"])
 
 
 class Checkers(unittest.TestCase):

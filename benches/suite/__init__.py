@@ -1,7 +1,7 @@
 """The modules of `benches/figures.py`.
 
 - `programs` builds what is measured, and `machine` detects other load.
-- `stores`, `openraft`, `independent`, `collector`, `searches`, `tlc` and `checkers` define the loads.
+- `stores`, `openraft`, `independent`, `collector`, `searches`, `tlc`, `checkers` and `growth` define the loads.
 - `rounds` runs them in turn, and `results` stores and summarises the samples.
 - `tables` formats the results, and `pages` writes them into the manual.
 """

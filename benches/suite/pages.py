@@ -17,7 +17,7 @@ REGIONS = {
         "run",
         *("puts", "levels", "tracing", "restart", "locks", "transactions", "feed"),
         *("openraft-disk", "openraft-memory", "independent-puts", "independent-openraft", "etcd-transactions", "etcd-watchers"),
-        *("collector", "searches", "cluster", "tlc", "symmetry", "actors", "proofs"),
+        *("collector", "searches", "cluster", "growth", "tlc", "symmetry", "actors", "proofs"),
     ],
 }
 BEGIN = re.compile(r"^<!-- figures: (\S+) -->$", re.MULTILINE)

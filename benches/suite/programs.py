@@ -14,6 +14,8 @@ from servers import Failure, run
 from . import ROOT, WORK
 
 DUCKDB = "2.0.1"
+# Packages from PyPI, each set in a folder of its own.
+PACKAGES = {"duckdb": [f"duckdb=={DUCKDB}"], "grpc": ["h2==4.4.1", "grpcio-tools==1.86.0", "protobuf==7.37.1"]}
 # These programs can be given on the command line instead of being built.
 OPTIONS = ["quorate", "quorate-etcd", "openraft", "etcd", "etcd-bench", "otelcol", "two-phase"]
 
@@ -57,10 +59,10 @@ def build(name: str) -> Path:
             execute("tests/etcd", "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", WORK / name, "./bench")
         case "otelcol":
             execute("benches/otelcol", "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", WORK / name, ".")
-        case "duckdb":
-            folder = WORK / f"duckdb-{DUCKDB}"
+        case "duckdb" | "grpc":
+            folder = WORK / "-".join(PACKAGES[name]).replace("==", "-")
             if not folder.exists():
-                execute(".", sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, f"duckdb=={DUCKDB}")
+                execute(".", sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, *PACKAGES[name])
             return folder
         case _:
             if not (installed := shutil.which(name)):

@@ -29,6 +29,13 @@ class Results:
     finished_parts: list[str] = field(default_factory=list)
     # The keys are the table, the load and the system.
     samples: dict[str, dict[str, dict[str, list[Sample]]]] = field(default_factory=dict)
+    # The options `--collection` and `--size`. With either, the table of growth factors is not that of the manual.
+    collections: list[str] = field(default_factory=list)
+    collection_size: int | None = None
+
+    @property
+    def is_partial(self) -> bool:
+        return bool(self.collections or self.collection_size)
 
     @classmethod
     def load(cls, path: Path) -> Self:

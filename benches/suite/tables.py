@@ -9,6 +9,8 @@ from .results import Figure, Results, Sample
 
 DISTURBED = "‡"
 DISTURBED_NOTE = f"{DISTURBED} Other programs or the hypervisor have disturbed a round."
+# Joins the service, the collection and the request in the name of a load.
+SEPARATOR = ": "
 
 # The samples of each system under one load.
 Systems = Mapping[str, Sequence[Sample]]
@@ -107,6 +109,34 @@ class Table:
         return f"{self.caption}\n\n{table}" if self.caption else table
 
 
+def growth_label(service: str, collection: str, request: str) -> str:
+    return SEPARATOR.join((service, collection, request))
+
+
+def growth_cells(label: str, sizes: Systems) -> list[str]:
+    """A row without samples stands for a collection that has failed."""
+    service, collection, request = label.split(SEPARATOR)
+    if not sizes:
+        return [service, collection, "**failed**", "", "", "", "", ""]
+    small, large = (Figure.of(samples, "cpu") for samples in sizes.values())
+    size = max(sizes, key=int)
+    factor = marked(number(large.value / small.value), small, large)
+    figures = [number(small.value), number(large.value), Spread("cpu").cell(sizes, size), factor]
+    return [service, collection, request, f"{int(size):,}".replace(",", " "), *figures]
+
+
+def growth_line(label: str, sizes: Systems) -> str:
+    return f"| {' | '.join(growth_cells(label, sizes))} |"
+
+
+class Growth(Table):
+    """A row for each request, with both sizes."""
+
+    def render(self, loads: Mapping[str, Systems]) -> str:
+        titles = ["service", "collection", "request", "size", "CPU at a hundredth, µs", "CPU at the size, µs", "range (rounds)", "factor"]
+        return markdown(titles, 3, (growth_cells(label, sizes) for label, sizes in loads.items()))
+
+
 def rate(unit: str, peer: str | None = None) -> list[Median]:
     return [Median("rate", f"{unit}/s"), Spread("rate"), *([ratio("rate", peer)] if peer else [])]
 
@@ -144,6 +174,7 @@ TABLES = {
         "fault", "setup", [*LOST, *cpu_with_spread(PER_SPAN, "one node", "two tiers"), P50, Highest("longest", "longest request, ms"), MEMORY]
     ),
     "searches": Table("query", "system", [Highest("spans", "stored spans"), *cpu_with_spread("CPU, ms", "DuckDB"), Median("time", "time, ms")]),
+    "growth": Growth("", "", []),
     "locks": Table("locks", "system", [*rate("cycles", "etcd"), Median("cpu", "CPU per cycle, µs")]),
     "transactions": Table("clients", "", [*rate("transactions"), P50, P99, Median("syncs", "syncs per transaction")]),
     "feed": Table("", "", [*rate("deliveries"), P50, P99]),
