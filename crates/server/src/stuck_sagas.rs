@@ -10,20 +10,14 @@ use std::time::Duration;
 
 use quorate::node::{Finding, Severity};
 use quorate::replica::RoleName;
-use quorate::{Bytes, Replica, StateMachine};
+use quorate::{Bytes, Replica};
 use quorate_coordination::saga::{AFTER, PREFIX, needs_operator};
-use quorate_kv::client::key_after;
-use quorate_kv::{Map, Query, Response};
-use tokio::time::sleep;
+use quorate_kv::{Map, Matches};
 
 use crate::Service;
 
 /// The pause between two counts.
 const COUNT_PAUSE: Duration = Duration::from_secs(5);
-
-/// Finished sagas stay in the store, so a count reads at most 20 000 keys a second.
-const PAGE_KEYS: usize = 500;
-const PAGE_PAUSE: Duration = Duration::from_millis(25);
 
 pub(crate) fn service(kv: &Replica<Map>) -> Service {
     let (kv, stuck) = (kv.clone(), Arc::new(AtomicUsize::new(0)));
@@ -47,37 +41,16 @@ fn finding(stuck: usize) -> Option<Finding> {
 
 /// Never returns. The key-value store reports it if the replica stops.
 async fn keep_counting(kv: &Replica<Map>, stuck: &AtomicUsize) {
-    let mut counted_at = None;
+    // Finished sagas stay in the store, so a leader reads them once and then follows the changes.
+    let range = Bytes::from(PREFIX)..Bytes::from(AFTER);
+    let mut sagas = Matches::new(kv.clone(), range, needs_operator);
     loop {
-        sleep(COUNT_PAUSE).await;
-        let status = kv.status();
-        if status.role != RoleName::Leader {
-            counted_at = None;
+        sagas.follow(COUNT_PAUSE).await;
+        if kv.status().role != RoleName::Leader {
+            sagas.unsubscribe();
             stuck.store(0, Ordering::Relaxed);
-        } else if counted_at != Some(status.applied)
-            && let Some(count) = count(kv).await
-        {
-            counted_at = Some(status.applied);
+        } else if let Some(count) = sagas.count().await {
             stuck.store(count, Ordering::Relaxed);
         }
-    }
-}
-
-/// Returns `None` if the replica has stopped.
-async fn count(kv: &Replica<Map>) -> Option<usize> {
-    let (mut start, mut stuck) = (Bytes::from(PREFIX), 0);
-    loop {
-        let (end, limit) = (Bytes::from(AFTER), PAGE_KEYS);
-        // A copy that is kept during the pauses would make writes copy the pages that they change.
-        let page = (kv.state().await.ok()?.0).query(&Query::Range { start, end, limit });
-        let Response::Items { items, more } = page else {
-            return None;
-        };
-        stuck += items.iter().filter(|it| needs_operator(&it.value)).count();
-        match items.last() {
-            Some(last) if more => start = key_after(&last.key),
-            _ => return Some(stuck),
-        }
-        sleep(PAGE_PAUSE).await;
     }
 }

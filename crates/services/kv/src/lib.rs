@@ -30,6 +30,7 @@ pub mod client;
 mod extension;
 mod item;
 mod level;
+mod matches;
 mod member;
 #[doc(hidden)]
 pub mod owners;
@@ -51,6 +52,8 @@ mod wire;
 pub use client::{Client, ClientError, ClientOptions, Credentials, ErrorKind, KeyPair, Tls, Token};
 pub use item::{Item, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use level::{Guarantees, Level, UnknownLevel};
+#[doc(hidden)]
+pub use matches::Matches;
 pub use member::{routes, start};
 pub use protocol::{Protocol, UnknownProtocol};
 pub use service::{Admission, AvailableFilter, KvService, PipelineFilter, error_text};

@@ -14,6 +14,7 @@ use crate::state::{Map, Response};
 use imbl::{OrdMap, OrdSet};
 use quorate::Index;
 use quorate_claims::{Answer, Command, LeaseId};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The sessions that are remembered for each client, because the map is not notified when one expires. The limit is per
@@ -41,26 +42,34 @@ impl Identify {
 pub(crate) struct Owners {
     /// A client keeps its entry for ever, even if its set is empty.
     sessions: OrdMap<Arc<str>, OrdSet<u64>>,
+    /// The number of sets in `sessions` that have each session.
+    owner_counts: OrdMap<u64, u32>,
     leases: OrdMap<u64, Arc<str>>,
 }
 
 impl Owners {
     fn add_session(&mut self, client: &str, session: u64) {
         let sessions = self.sessions.entry(client.into()).or_default();
-        sessions.insert(session);
-        if sessions.len() > SESSIONS_MAX {
-            sessions.remove_min();
+        if sessions.insert(session).is_none() {
+            *self.owner_counts.entry(session).or_default() += 1;
+        }
+        if sessions.len() > SESSIONS_MAX
+            && let Some(oldest) = sessions.remove_min()
+            && let Some(count @ 2..) = self.owner_counts.remove(&oldest)
+        {
+            self.owner_counts.insert(oldest, count - 1);
         }
     }
 
     pub(crate) fn save(&self) -> Vec<Owned> {
-        let owned = |(client, sessions): (&Arc<str>, &OrdSet<u64>)| {
-            let leases = self.leases.iter().filter(|(_, owner)| *owner == client);
-            Owned {
-                client: client.to_string(),
-                sessions: sessions.iter().copied().collect(),
-                leases: leases.map(|(lease, _)| *lease).collect(),
-            }
+        let mut leases = BTreeMap::<&str, Vec<u64>>::new();
+        for (lease, client) in &self.leases {
+            leases.entry(&**client).or_default().push(*lease);
+        }
+        let owned = |(client, sessions): (&Arc<str>, &OrdSet<u64>)| Owned {
+            client: client.to_string(),
+            sessions: sessions.iter().copied().collect(),
+            leases: leases.remove(&**client).unwrap_or_default(),
         };
         self.sessions.iter().map(owned).collect()
     }
@@ -73,6 +82,9 @@ impl Owners {
             owners.leases.extend(leases.map(|id| (id, client.clone())));
             let sessions = owned.sessions.into_iter().collect();
             owners.sessions.insert(client, sessions);
+        }
+        for session in owners.sessions.values().flatten() {
+            *owners.owner_counts.entry(*session).or_default() += 1;
         }
         owners
     }
@@ -89,8 +101,7 @@ impl Map {
     /// Whether an owner is stored for `session`. A session that is older than the access rules has none.
     #[doc(hidden)]
     pub fn session_has_owner(&self, session: u64) -> bool {
-        let mut clients = self.extended.owners.sessions.values();
-        clients.any(|sessions| sessions.contains(&session))
+        self.extended.owners.owner_counts.contains_key(&session)
     }
 
     /// The client that has opened `lease`, if that was stored.
@@ -141,5 +152,10 @@ mod tests {
         }
         assert!(map.is_session_of("quiet", 0) && !map.is_session_of("busy", 0));
         assert!(!map.is_session_of("busy", 1) && map.is_session_of("busy", 2));
+        assert!(!map.session_has_owner(1) && map.session_has_owner(2));
+        map.extended.owners.add_session("busy", 0);
+        assert!(map.session_has_owner(0), "its other owner remains");
+        let owners = &map.extended.owners;
+        assert!(Owners::load(owners.save()) == *owners);
     }
 }

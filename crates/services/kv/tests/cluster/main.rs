@@ -4,7 +4,9 @@
 
 mod counts;
 mod levels;
+mod matches;
 mod overload;
+mod owners;
 mod pipeline;
 mod scans;
 mod snapshots;

@@ -92,7 +92,9 @@ impl Cluster {
             node.connect();
             let (stop, stopped) = oneshot::channel();
             let service = task::spawn({
-                let services = Routes::new(KvService::new(replica.clone()).into_server());
+                let kv = KvService::new(replica.clone());
+                let services = Routes::new(kv.clone().into_server());
+                let services = services.add_service(kv.into_extensions_server());
                 async move {
                     let stopped = async { drop(stopped.await) };
                     // A member without HTTP routes serves its clients in this way.
