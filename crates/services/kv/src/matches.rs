@@ -70,9 +70,16 @@ impl Matches {
     }
 
     async fn scan(&mut self) -> Option<()> {
-        // The subscription begins before the read, so that no change falls between them.
-        self.changes = Some(self.replica.subscribe_in_batches());
         self.keys.clear();
+        // A subscriber adds work to every write, even after it has left, and an empty range is cheap to check again.
+        let (map, _) = self.replica.state().await.ok()?;
+        let (first, _) = map.range(&self.range.start, &self.range.end, 1);
+        drop(map);
+        if first.is_empty() {
+            return Some(());
+        }
+        // The subscription begins before the pages are read, so that no change falls between them.
+        self.changes = Some(self.replica.subscribe_in_batches());
         let mut start = self.range.start.clone();
         loop {
             // A copy that is kept during the pauses would make writes copy the pages that they change.
@@ -88,11 +95,6 @@ impl Matches {
             }
             match items.last() {
                 Some(last) if more => start = key_after(&last.key),
-                // A subscriber adds work to every write, and an empty range is cheap to scan again.
-                None if start == self.range.start => {
-                    self.unsubscribe();
-                    return Some(());
-                }
                 _ => return Some(()),
             }
             self.follow(PAGE_PAUSE).await;
