@@ -122,6 +122,37 @@ fn the_retry_of_a_command_in_the_log_is_not_refused() {
     });
 }
 
+/// `apply_in` reads its session after a refusal, and that read waits for the commands in the log.
+#[uses_simulation]
+#[test]
+fn refused_callers_get_busy_while_other_refused_callers_give_up() {
+    simulate(1, async || {
+        let cluster = in_memory(Tuning::default()).await;
+        let (leader, _) = roles(&cluster).await;
+        let (replica, callers) = (&cluster[leader], [Caller::of(&cluster[leader])]);
+        let mut sessions = Vec::new();
+        for _ in 0..50 {
+            sessions.push(replica.new_session().await.unwrap());
+        }
+        let _earlier = call_for(15, &callers).await;
+        let mut calls = JoinSet::new();
+        for (number, session) in (1..=50_u32).zip(sessions) {
+            let replica = replica.clone();
+            // The first thirty give up one after the other.
+            let tenths = if number <= 30 { number } else { 300 };
+            calls.spawn_boxed(async move {
+                let call = replica.apply_in(session, 1, Command::Work { ms: 100 });
+                timeout(SECOND / 10 * tenths, call).await.ok()
+            });
+        }
+        let _later = call_for(6, &callers).await;
+        let results = calls.join_all().await.into_iter().flatten();
+        let errors = Vec::from_iter(results.filter_map(Result::err));
+        let are_busy = errors.iter().all(|it| *it == RequestError::Busy);
+        assert!(are_busy && !errors.is_empty(), "{errors:?}");
+    });
+}
+
 /// Each caller renews two leases, and retries after refusals and timeouts. The result ends that when it is dropped.
 async fn renew_among_timeouts(callers: &[Caller]) -> (JoinSet<()>, Calls) {
     let mut holders = JoinSet::new();
