@@ -99,7 +99,8 @@ impl<S: StateMachine> Shared<S> {
         self.backlog.is_behind.load(Relaxed)
     }
 
-    /// Registers `request` as pending. Commands cannot keep out the other requests: reads, new sessions and hand-overs.
+    /// Registers `request` as pending. Commands cannot keep out the other requests: reads, new sessions and hand-overs. Nor
+    /// can they keep out a command that `uses_reserve`.
     #[inline]
     pub(super) fn enter(
         &self,
@@ -107,9 +108,16 @@ impl<S: StateMachine> Shared<S> {
         bytes: usize,
         reminder: Option<Waker>,
         is_urgent: bool,
+        uses_reserve: bool,
     ) -> Result<Entered<outputs::Verdict<S>>, Rejected> {
         let is_command = matches!(request, Request::Write { .. });
-        let entered = (self.waiting).enter_with(request, bytes, reminder, is_urgent, !is_command);
+        let entered = (self.waiting).enter_with(
+            request,
+            bytes,
+            reminder,
+            is_urgent,
+            uses_reserve || !is_command,
+        );
         if entered.is_err() && is_command {
             self.note_rejection();
         }

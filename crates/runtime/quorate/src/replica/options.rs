@@ -51,7 +51,7 @@ pub struct Tuning {
     pub batch_bytes: usize,
     /// Entries that a follower may be sent before it acknowledges any.
     pub window_entries: usize,
-    /// Requests that may wait to be answered. Queries and new sessions may exceed this by an eighth.
+    /// Requests that may wait to be answered. Queries, new sessions and the ticks of timers may exceed this by an eighth.
     pub max_waiting: usize,
     /// Bytes of commands that may wait to be answered. All of them may become one record, so it stays
     /// below what the record log takes as one.

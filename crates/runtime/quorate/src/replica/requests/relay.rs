@@ -207,7 +207,7 @@ where
         let request = command.request();
         let shared = &self.0.shared;
         // A leader that stops hands over after it has begun to refuse other requests.
-        let entered = shared.enter(request, bytes, None, request == Request::HandOver)?;
+        let entered = shared.enter(request, bytes, None, request == Request::HandOver, false)?;
         let submitted = self.submit_in_turn(command, from, entered.new, is_essential, span);
         submitted.inspect_err(|_| shared.waiting.forget(&request))?;
         Ok(entered.answer)
@@ -267,7 +267,7 @@ where
                     if let Request::Write { .. } = place.request {
                         retrying.get_or_insert_with(|| shared.waiting.retrying());
                     }
-                    let entered = match place.enter(bytes, reminder, before) {
+                    let entered = match place.enter(bytes, reminder, before, terms) {
                         Err(SubmitError::Busy) if before => {
                             self.reserve(&mut reservation);
                             Box::pin(sleep(PAUSE)).await;
@@ -613,9 +613,16 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Place<'_, S> {
         bytes: usize,
         reminder: Waker,
         may_be_taken: bool,
+        terms: Terms<'_>,
     ) -> Result<oneshot::Receiver<Verdict<S>>, SubmitError> {
-        let shared = self.relay.shared();
-        let entered = shared.enter(self.request, bytes, Some(reminder), may_be_taken)?;
+        let (shared, uses_reserve) = (self.relay.shared(), terms.uses_reserve(bytes));
+        let entered = shared.enter(
+            self.request,
+            bytes,
+            Some(reminder),
+            may_be_taken,
+            uses_reserve,
+        )?;
         (self.state, self.is_repetition) = (State::Entered, !entered.new);
         Ok(entered.answer)
     }

@@ -26,6 +26,13 @@ impl<'a> Terms<'a> {
         bytes <= UNCHECKED_BYTES_MAX || matches!(self, Terms::Essential)
     }
 
+    /// Whether the command may exceed the limit on pending requests, as queries do. A full queue would otherwise keep out a
+    /// timer's tick for as long as it stays full.
+    #[inline]
+    pub(in crate::replica) fn uses_reserve(self, bytes: usize) -> bool {
+        matches!(self, Terms::Essential) && bytes <= UNCHECKED_BYTES_MAX
+    }
+
     /// Adds the check `has_room` to an ordinary command of `bytes`. During a shortage it adds nothing, because the caller has then
     /// chosen to let the command pass.
     #[inline]

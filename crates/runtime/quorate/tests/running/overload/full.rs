@@ -1,7 +1,7 @@
 //! A leader that is not behind, and that has `max_waiting` commands pending because its disks are slow.
 
 use super::worker::{Caller, Command, GROUP, SECOND, Worker, at_once, in_memory, in_stores, roles};
-use quorate::replica::{Observer, Outcome};
+use quorate::replica::{Observer, Outcome, Terms};
 use quorate::stored::StoreOptions;
 use quorate::task::SpawnBoxed;
 use quorate::testing::{Cluster, simulate};
@@ -49,6 +49,22 @@ fn a_burst_of_commands_leaves_room_for_queries_and_sessions() {
         commands.join_all().await;
         let _commands = fill(&cluster, &near).await;
         assert_eq!(cluster[leader].new_session().await.err(), None);
+    });
+}
+
+#[uses_simulation]
+#[test]
+fn a_burst_of_commands_leaves_room_for_a_command_on_the_terms_of_a_tick() {
+    simulate(1, async || {
+        let cluster = in_memory(tuning()).await;
+        let (leader, follower) = roles(&cluster).await;
+        // This opens the leader's session.
+        cluster[leader].apply(QUICK).await.unwrap();
+        let _commands = fill(&cluster, &Caller::of(&cluster[follower])).await;
+        let refusal = cluster[leader].apply(QUICK).await.err();
+        assert_eq!(refusal, Some(RequestError::Busy));
+        let tick = cluster[leader].apply_on(Terms::Essential, QUICK);
+        assert_eq!(tick.await.err(), None);
     });
 }
 
