@@ -126,7 +126,9 @@ impl<K: Ord + Copy, C> Admission<K, C> {
             return Verdict::Enter;
         }
         let wait = self.window.time_for(self.order.len());
-        if is_essential || self.outside.pauses_refusals(now) || !self.patience.refuses(wait, now) {
+        let may_refuse = !is_essential && !self.outside.pauses_refusals(now);
+        let is_refused = may_refuse && self.patience.refuses(wait, now);
+        if !is_refused {
             return Verdict::Wait;
         }
         self.note_refusal(now);
