@@ -24,7 +24,7 @@ use crate::{Graph, requests, times};
 const CANDIDATES_MAX: usize = 8;
 
 /// Whether a span reports an error: by its status, or without one by the attribute `error`.
-pub(crate) fn reports_error(span: &Span<'_>) -> bool {
+pub fn reports_error(span: &Span<'_>) -> bool {
     match span.status {
         StatusCode::Error => true,
         StatusCode::Ok => false,

@@ -71,6 +71,8 @@ pub use causality::{
     is_follows_from_parent, link_kind, linked_traces,
 };
 pub use critical_path::{Segment, critical_path};
+#[doc(hidden)]
+pub use failures::reports_error;
 pub use faults::{Evidence, FAULTS_MAX, Fault, FaultKind, detect};
 pub use graph::Graph;
 pub use graph_report::{Duplicate, GraphReport, LISTED_MAX, MISSING_CHILDREN_MAX, Missing};
