@@ -105,7 +105,7 @@ where
             .map_err(|error| match error {
                 // At most an unused session was opened.
                 SubmitError::Unknown => self.what_is_missing().into(),
-                error => self.explain(error),
+                error => self.explain_for_command(error),
             })
     }
 
@@ -184,7 +184,8 @@ where
             true => SubmitError::Unknown,
             false => NO_LEADER,
         };
-        let answer = (result.unwrap_or(Err(late))).map_err(|error| self.explain(error))?;
+        let answer =
+            (result.unwrap_or(Err(late))).map_err(|error| self.explain_for_command(error))?;
         self.check_kept().map(|()| answer)
     }
 

@@ -36,6 +36,7 @@ use crate::replica::spans::{WriteSpan, error_type};
 use crate::replica::{MESSAGE_OVERHEAD_BYTES, SessionId, SubmitError, Terms};
 use crate::spans::{Fallible, TraceContext, end_as};
 use crate::{Bytes, BytesMut, GroupId, Index, Malformed, NodeId, StateMachine, Wire};
+use parking_lot::Mutex;
 use quorate_process::task;
 use quorate_raft::{Command, Refusal, Request};
 use quorate_transport::{Inbound, Transport};
@@ -106,6 +107,7 @@ struct Inner<S: StateMachine> {
     announced: Arc<AtomicBool>,
     evaluations: AtomicU64,
     followed: mpsc::Sender<Forwarded<S>>,
+    retries: Mutex<Option<reservations::Retries>>,
 }
 
 /// A request of another member, while it waits at this one.
@@ -152,6 +154,7 @@ where
             announced: Arc::default(),
             evaluations: AtomicU64::new(0),
             followed,
+            retries: Mutex::default(),
         }));
         let transport = &relay.0.transport;
         transport.register(relay.0.group, Arc::new(relay.clone()));
@@ -260,7 +263,6 @@ where
                         && !before
                         && !has_room()
                     {
-                        self.reserve_for_retry(&mut reservation);
                         return Err(span.refused(shared.decline(ROOM_LOST)));
                     }
                     let reminder = poll_fn(|context| Poll::Ready(context.waker().clone())).await;

@@ -49,7 +49,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
     ) -> Result<Outcome<S::Response>, RequestError> {
         let (waiting, mut reservation) = (&self.0.shared.waiting, None);
         let reason = waiting.latest_refusal();
-        self.0.relay.reserve_for_retry(&mut reservation);
+        self.0.relay.reserve(&mut reservation);
         match timeout(self.request_timeout(), self.look_up(session, sequence)).await {
             Ok(Ok(Some(outcome))) => self.check_kept().map(|()| outcome),
             Ok(Ok(None)) => {
@@ -57,7 +57,7 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
                 if let Some(reason) = reason {
                     waiting.refuse(reason);
                 }
-                Err(RequestError::Busy)
+                Err(self.explain_for_command(SubmitError::Busy))
             }
             Ok(Err(_)) | Err(_) => Err(self.explain(SubmitError::Unknown)),
         }

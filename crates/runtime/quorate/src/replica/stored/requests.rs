@@ -84,7 +84,9 @@ impl<S: Store> StoredReplica<S> {
         let log = self.log();
         log.wait_for_own_backlog().await?;
         // The session stays lent until its answer is read, because its next command replaces that answer.
-        let mut lent = log.lend_session().map_err(|it| log.explain(it))?;
+        let mut lent = log
+            .lend_session()
+            .map_err(|it| log.explain_for_command(it))?;
         loop {
             let Some((session, sequence)) = lent.next() else {
                 lent.fill(Box::pin(self.new_session()).await?);
@@ -230,7 +232,6 @@ impl<S: Store> StoredReplica<S> {
                 && !terms.keeps_waiting(command.size_bytes())
                 && !backlog.may_pause(began.elapsed())
             {
-                log.0.relay.reserve_for_retry(&mut reservation);
                 break Err(log.0.shared.decline(OVERLOADED));
             }
             paused.get_or_insert_with(|| {
@@ -249,7 +250,7 @@ impl<S: Store> StoredReplica<S> {
             Ok(outcome) => return log.check_kept().map(|()| outcome),
             Err(error) => error,
         };
-        Err(match (log.explain(error), self.check_store()) {
+        Err(match (log.explain_for_command(error), self.check_store()) {
             (RequestError::Unknown(_), Err(why)) => RequestError::Unknown(Some(why)),
             (_, Err(why)) => refusal(why),
             (error, Ok(())) => error,

@@ -70,6 +70,28 @@ fn a_burst_of_commands_leaves_room_for_a_command_on_the_terms_of_a_tick() {
 
 #[uses_simulation]
 #[test]
+fn a_timer_waits_for_the_retry_of_a_command_that_a_member_has_refused_by_its_own_limits() {
+    simulate(1, async || {
+        let cluster = in_memory(tuning()).await;
+        let (leader, follower) = roles(&cluster).await;
+        for id in [leader, follower] {
+            let (replica, renewal) = (&cluster[id], Command::Set(0, 60 * SECOND));
+            replica.apply(Command::Set(0, 2 * SECOND)).await.unwrap();
+            let _commands = fill(&cluster, &Caller::of(replica)).await;
+            let refused = replica.apply(renewal.clone()).await;
+            assert_eq!(refused, Err(RequestError::Busy));
+            for id in cluster.ids() {
+                cluster.slow_disk(id, SECOND / 100);
+            }
+            sleep(SECOND * 7 / 4).await;
+            replica.apply(renewal).await.unwrap();
+            assert_eq!(replica.state().await.unwrap().0.fired, [0_u8; 0], "{id}");
+        }
+    });
+}
+
+#[uses_simulation]
+#[test]
 fn refused_retries_of_applied_commands_get_their_outcomes() {
     simulate(1, async || {
         let cluster = in_memory(tuning()).await;

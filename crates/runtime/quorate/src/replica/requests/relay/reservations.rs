@@ -5,7 +5,7 @@
 use super::{Message, Relay};
 use crate::pending::Full;
 use crate::replica::spans::error_type;
-use crate::replica::{SessionId, SubmitError};
+use crate::replica::{RequestError, SessionId, SubmitError};
 use crate::spans::{end_as, wait_span};
 use crate::{NodeId, Replica, StateMachine, Wire};
 use quorate_admission::{MISSED_REPETITIONS, RETRY_TIME, grace};
@@ -29,8 +29,13 @@ pub(in crate::replica) struct Reservation<'a, S: StateMachine<Command: Wire, Que
     number: u64,
     began: Instant,
     repeat_at: Instant,
-    /// Whether the caller was refused, and may retry with a new call.
-    is_refused: bool,
+}
+
+/// The one reservation for all of a member's callers that were refused, and may retry with a new call.
+pub(super) struct Retries {
+    leader: NodeId,
+    number: u64,
+    repeat_at: Instant,
 }
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> Relay<S> {
@@ -49,48 +54,52 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Relay<S> {
                 number: self.number(),
                 began: now,
                 repeat_at: now,
-                is_refused: false,
             })
         });
         if reservation.repeat_at <= now {
             reservation.repeat_at = now + self.0.attempt_timeout;
-            reservation.set(match leader == self.0.shared.id {
+            let validity = match leader == self.0.shared.id {
                 true => OWN_VALIDITY,
                 false => self.0.attempt_timeout * MISSED_REPETITIONS,
-            });
+            };
+            self.set_reservation(leader, reservation.number, validity);
         }
     }
 
-    /// Like [`Relay::reserve`] for a caller that is refused. The reservation outlasts `slot` by the time for a retry.
+    /// Makes timers wait for the retry of a command that this member has just refused. However many it refuses, the leader
+    /// hears of it only every [`RESERVE_EVERY`].
     #[cold]
-    pub(in crate::replica) fn reserve_for_retry<'a>(
-        &'a self,
-        slot: &mut Option<Box<Reservation<'a, S>>>,
-    ) {
-        self.reserve(slot);
-        if let Some(reservation) = slot {
-            reservation.is_refused = true;
+    pub(in crate::replica) fn expect_retry(&self) {
+        let (Some(leader), now) = (self.0.shared.leader(), Instant::now()) else {
+            return;
+        };
+        let mut slot = self.0.retries.lock();
+        slot.take_if(|it| it.leader != leader);
+        let retries = slot.get_or_insert_with(|| Retries {
+            leader,
+            number: self.number(),
+            repeat_at: now,
+        });
+        if retries.repeat_at <= now {
+            retries.repeat_at = now + RESERVE_EVERY;
+            let number = retries.number;
+            drop(slot);
+            self.set_reservation(leader, number, RETRY_TIME + RESERVE_EVERY);
         }
     }
-}
 
-impl<S: StateMachine<Command: Wire, Query: Wire>> Reservation<'_, S> {
-    fn set(&self, validity: Duration) {
-        let (relay, number) = (self.relay, self.number);
-        if self.leader == relay.0.shared.id {
-            relay.0.shared.backlog.reserve(number, validity);
+    fn set_reservation(&self, leader: NodeId, number: u64, validity: Duration) {
+        if leader == self.0.shared.id {
+            self.0.shared.backlog.reserve(number, validity);
         } else {
-            relay.send(self.leader, &Message::Reserved { number, validity });
+            self.send(leader, &Message::Reserved { number, validity });
         }
     }
 }
 
 impl<S: StateMachine<Command: Wire, Query: Wire>> Drop for Reservation<'_, S> {
     fn drop(&mut self) {
-        self.set(match self.is_refused {
-            true => RETRY_TIME,
-            false => grace(self.began.elapsed()),
-        });
+        (self.relay).set_reservation(self.leader, self.number, grace(self.began.elapsed()));
     }
 }
 
@@ -101,6 +110,15 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
     pub async fn wait_for_earlier_callers(&self) {
         let backlog = &self.0.shared.backlog;
         backlog.hold_timer(self.request_timeout()).await;
+    }
+
+    /// [`Replica::explain`] for the error of a command, or of the opening of its session. Timers wait for the retry after a refusal.
+    #[cold]
+    pub(in crate::replica) fn explain_for_command(&self, error: SubmitError) -> RequestError {
+        if matches!(error, SubmitError::Busy | SubmitError::Declined) {
+            self.0.relay.expect_retry();
+        }
+        self.explain(error)
     }
 
     /// Like [`Replica::open`], for a caller whose command will follow.
@@ -135,13 +153,11 @@ impl<S: StateMachine<Command: Wire, Query: Wire>> Replica<S> {
                 Full::Other("this member is far behind, and its callers have given up commands");
             let result = match shared.may_forward(turn) {
                 true => Ok(()),
-                false => {
-                    self.0.relay.reserve_for_retry(&mut reservation);
-                    Err(shared.waiting.refuse(full).into())
-                }
+                false => Err(shared.waiting.refuse(full).into()),
             };
             end_as(span, result, error_type)
         })
         .await
+        .inspect_err(|_| self.0.relay.expect_retry())
     }
 }
