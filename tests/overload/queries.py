@@ -112,7 +112,7 @@ class Test:
     def query(self, node, kind):
         """Returns whether the query was answered."""
         path, parameters = KINDS[kind]
-        since = {"since": "3h"} if path == RANGE else {}
+        since = {"since": "3h", "allowPartial": "true"} if path == RANGE else {}
         response, body = ask(node.query, f"{path}?{urllib.parse.urlencode(parameters | since)}")
         self.count(kind, response.status)
         assert response.status in (200, 503), body[:500]

@@ -19,7 +19,14 @@ const ORDERS: u128 = 60;
 const JOBS: u128 = 1000;
 
 /// Keys whose values depend on the time of arrival or on the work that a query took.
-const VOLATILE: [&str; 5] = ["receivedNs", "sealedNs", "ageMs", "examined", "metrics"];
+const VOLATILE: [&str; 6] = [
+    "receivedNs",
+    "sealedNs",
+    "ageMs",
+    "examined",
+    "metrics",
+    "perSecond",
+];
 
 /// The traces of a shop, in the two minutes before now.
 struct Shop {
@@ -260,8 +267,19 @@ fn assert_partial(node: &Collector, paths: &[String], reason: &str) {
             warnings,
             body,
         } = ask(&node.query, path);
-        assert_eq!(status, 200, "{path}: {body}");
-        assert!(warnings.join(" ").contains(reason), "{path}: {warnings:?}");
+        // Grafana and Jaeger would show no warning for these.
+        let refused = [
+            "/tempo/api/search?",
+            "/tempo/api/metrics/",
+            "/api/traces?",
+            "/api/dependencies",
+        ];
+        let (expected, said) = match refused.iter().any(|route| path.starts_with(route)) {
+            true => (503, body.to_string()),
+            false => (200, warnings.join(" ")),
+        };
+        assert_eq!(status, expected, "{path}: {body}");
+        assert!(said.contains(reason), "{path}: {said}");
     }
 }
 

@@ -1,7 +1,8 @@
 //! Persistence of the service graph across restarts of the collector.
 //!
 //! The graph is saved periodically, so the last minute is lost if the process is killed. Without a file (after an
-//! upgrade, or after a kill in the first minute) the graph is rebuilt from stored traces.
+//! upgrade, or after a kill in the first minute) the graph is rebuilt from stored traces, if these are exactly the traces that
+//! this collector has counted. A node of a cluster also stores what others have counted, and a sample gives only an estimate.
 
 use std::fs;
 use std::io;
@@ -10,6 +11,8 @@ use std::path::Path;
 use quorate_query::ServiceGraph;
 use quorate_trace::wire::{Batch, Limits, Span};
 use quorate_trace_store::{Query, StoreError, TraceStore};
+
+use crate::config::Settings;
 
 /// The file's name in the data directory.
 pub(crate) const FILE: &str = "service-graph.json";
@@ -21,11 +24,13 @@ const TRACES_MAX: usize = 256;
 const TRACE_BYTES_MAX: usize = 1 << 20;
 
 /// The service graph as it was; blocks.
-pub(crate) fn restored(dir: &Path, store: &dyn TraceStore) -> ServiceGraph {
-    let path = dir.join(FILE);
+pub(crate) fn restored(config: &Settings, store: &dyn TraceStore) -> ServiceGraph {
+    let path = config.data.dir.join(FILE);
+    let can_rebuild = config.cluster.peer.is_none() && config.sampling.policy.is_empty();
     let graph = ServiceGraph::default();
     let saved = match fs::read(&path) {
         Ok(text) => serde_json::from_slice(&text).map_err(|error| error.to_string()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !can_rebuild => return graph,
         Err(error) if error.kind() == io::ErrorKind::NotFound => learnt(store)
             .map(|graph| graph.saved())
             .map_err(|error| error.to_string()),

@@ -149,11 +149,19 @@ pub struct Tenant {
 }
 
 /// The handling of partial answers.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Query {
-    /// Makes a partial search or metrics answer an error in the APIs of Tempo and Jaeger.
+    /// Must be true: a partial count or search is always an error in the APIs of Tempo and Jaeger.
     pub refuse_partial: bool,
+}
+
+impl Default for Query {
+    fn default() -> Self {
+        Query {
+            refuse_partial: true,
+        }
+    }
 }
 
 /// The point at which a request is acknowledged to its client.
@@ -241,7 +249,8 @@ impl Default for Intake {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Assembly {
-    /// A trace with a root and no missing parents is complete after this time without a new span.
+    /// A trace with a root and no missing parents is complete after this time without a new span. The default is
+    /// capped at `deadline`.
     #[serde(deserialize_with = "crate::duration::deserialize")]
     pub quiet: Duration,
     /// A trace that is not complete after this time is sealed as incomplete.
@@ -257,10 +266,23 @@ pub struct Assembly {
     pub sealers: usize,
 }
 
+impl Assembly {
+    /// OpenTelemetry's SDKs send a batch every 5 seconds, so the spans of one call arrive up to that far apart.
+    const QUIET: Duration = Duration::from_secs(6);
+
+    /// The quiet window, which fits the deadline unless it was configured.
+    pub(crate) fn quiet_window(&self) -> Duration {
+        match self.quiet == Assembly::QUIET {
+            true => self.quiet.min(self.deadline),
+            false => self.quiet,
+        }
+    }
+}
+
 impl Default for Assembly {
     fn default() -> Self {
         Assembly {
-            quiet: Duration::from_secs(3),
+            quiet: Assembly::QUIET,
             deadline: Duration::from_secs(60),
             memory: memory::for_open_traces(),
             trace_memory: ByteSize::mib(16),

@@ -151,13 +151,13 @@ impl Pipeline {
         tenants: Tenants,
     ) -> Arc<Self> {
         let assembly = Lanes::new(quorate_assembly::Config {
-            quiet_ms: millis(config.assembly.quiet),
+            quiet_ms: millis(config.assembly.quiet_window()),
             deadline_ms: millis(config.assembly.deadline),
             memory_bytes: config.assembly.memory.as_u64(),
             trace_bytes: trace_bytes(&config),
             ..quorate_assembly::Config::default()
         });
-        let service_graph = calls::restored(&config.data.dir, &*parts.store);
+        let service_graph = calls::restored(&config, &*parts.store);
         let metrics = Metrics::new();
         let mask = mask.map(|rules| rules.counted_in(&metrics));
         Arc::new(Pipeline {

@@ -275,8 +275,12 @@ fn rules(config: &Settings) -> Vec<(bool, String)> {
             "assembly.trace_memory is more than assembly.memory".to_owned(),
         ),
         (
-            assembly.deadline < assembly.quiet,
+            assembly.deadline < assembly.quiet_window() || assembly.deadline.is_zero(),
             "assembly.deadline is before assembly.quiet: no trace could ever be late".to_owned(),
+        ),
+        (
+            !config.query.refuse_partial,
+            "query.refuse_partial cannot be false: remove the key, and pass allowPartial=true in queries that accept partial metrics".to_owned(),
         ),
         (
             assembly.quiet.is_zero(),

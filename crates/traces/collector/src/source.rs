@@ -7,7 +7,9 @@ use parking_lot::{Mutex, ReentrantMutexGuard};
 use quorate_analysis::{History, Patterns};
 use quorate_assembly::{Millis, Phase};
 use quorate_query::engine::MetricsCache;
-use quorate_query::{Live, OpenTrace, QueryMemory, ServiceGraph, Source, SpanMetrics};
+use quorate_query::{
+    Live, OpenTrace, QueryMemory, ServiceGraph, Source, SpanMetrics, SpanMetricsSnapshot,
+};
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Refused, Span, encode};
 use quorate_trace_store::TraceStore;
@@ -101,8 +103,8 @@ impl Source for Answers {
         &self.pipeline.query_memory
     }
 
-    fn refuses_partial_answers(&self) -> bool {
-        self.pipeline.config.query.refuse_partial
+    fn total_span_metrics(&self) -> (SpanMetricsSnapshot, Vec<String>) {
+        (span_metrics(&self.pipeline), Vec::new())
     }
 
     fn missing_spans(&self) -> Option<String> {
@@ -188,6 +190,12 @@ impl Source for Answers {
     fn service_graph(&self) -> &ServiceGraph {
         &self.pipeline.service_graph
     }
+}
+
+/// The span metrics of this node alone.
+pub(crate) fn span_metrics(pipeline: &Pipeline) -> SpanMetricsSnapshot {
+    let snapshot = pipeline.span_metrics.snapshot();
+    snapshot.with_rates(pipeline.started.elapsed())
 }
 
 fn phase_name(phase: Phase) -> &'static str {

@@ -216,7 +216,7 @@ impl Request {
     ///
     /// [`EngineError::Format`] if the bytes are not a request of this release.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, EngineError> {
-        decode(bytes)
+        decode(bytes).map(|(request, _)| request)
     }
 }
 
@@ -224,9 +224,10 @@ fn encode(message: &impl Serialize) -> Vec<u8> {
     postcard::to_extend(message, vec![FORMAT]).expect("all sequences have a known length")
 }
 
-fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, EngineError> {
+/// Returns the message, and the bytes that follow it.
+fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), EngineError> {
     let decoded = match bytes.split_first() {
-        Some((&FORMAT, rest)) => postcard::from_bytes(rest).map_err(|error| error.to_string()),
+        Some((&FORMAT, rest)) => postcard::take_from_bytes(rest).map_err(|error| error.to_string()),
         Some((other, _)) => Err(format!("its format is {other}, not {FORMAT}")),
         None => Err("it is empty".to_owned()),
     };

@@ -225,15 +225,18 @@ async fn trace(State(asker): State<Asker>, Path(id): Path<String>) -> Result<Res
 struct Traces {
     loaded: Vec<(TraceId, Loaded)>,
     not_found: Vec<TraceId>,
+    /// The reasons why other traces could not be read.
+    unavailable: Vec<String>,
     report: Report,
 }
 
 impl Traces {
     fn find(source: &dyn Source, limits: &Limits, search: Search) -> Result<Traces, Error> {
         let found = search.run(source, limits)?;
+        crate::warnings::refuse(&found.report.warnings, &crate::warnings::SHORTENED_SEARCH)?;
         let ids: Vec<_> = found.value.iter().map(|hit| hit.summary.trace_id).collect();
         let mut traces = Traces::load(source, limits, &ids, found.report)?;
-        crate::warnings::check(source, &traces.report)?;
+        crate::warnings::refuse(&traces.unavailable, &[])?;
         // These have expired since the search.
         traces.not_found.clear();
         Ok(traces)
@@ -267,7 +270,10 @@ impl Traces {
                     traces.push(*id, loaded);
                 }
                 Err(Error::NotFound) => traces.not_found.push(*id),
-                Err(Error::Incomplete(reason)) => traces.report.warn(reason),
+                Err(Error::Incomplete(reason)) => {
+                    traces.report.warn(&reason);
+                    traces.unavailable.push(reason);
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -308,18 +314,15 @@ async fn dependencies(
     let lookback = parameters.read("lookback", milliseconds)?.unwrap_or(DAY_NS);
     let start = end.saturating_sub(lookback);
     let links = asker.ask(move |source, _| {
-        let (graph, warnings) = source.total_service_graph();
-        Ok((graph.links(start, end), warnings))
+        let (graph, gaps) = source.total_service_graph();
+        crate::warnings::refuse(&gaps, &[])?;
+        Ok(graph.links(start, end))
     });
-    let (mut links, warnings) = links.await?;
+    let mut links = links.await?;
     if let Some(service) = parameters.get("service") {
         links.retain(|link| link.parent == service || link.child == service);
     }
-    let report = Report {
-        warnings,
-        ..Report::default()
-    };
-    Ok(listed(links, &report))
+    Ok(listed(links, &Report::default()))
 }
 
 /// Answers 404 for an unknown path under `/api`.

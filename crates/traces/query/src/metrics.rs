@@ -5,7 +5,9 @@
 //! Prometheus metrics reset at a restart; the service graph can be saved. Their names in Prometheus are those of
 //! Tempo's metrics generator, so that Grafana's service graph finds them.
 
+mod amendment;
 mod calls;
+mod counts;
 mod histogram;
 mod links;
 mod node;
@@ -40,7 +42,8 @@ fn bounded(name: &str) -> &str {
 /// A table may exceed its limit by this fraction, for the entries that count each service's overflow.
 const OVERFLOW_SHARE: usize = 10;
 
-/// A sum of adjusted counts, which can be fractions. Reports and snapshots have the nearest whole number.
+/// A sum of adjusted counts, which can be fractions, or negative after a withdrawal. Reports and snapshots have the nearest
+/// whole number that is not negative.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "u64", into = "u64")]
 struct Count(f64);

@@ -68,12 +68,6 @@ pub trait Source: Send + Sync + 'static {
         None
     }
 
-    /// Whether a partial search or metrics answer is an error in the HTTP APIs of Jaeger and Tempo and in Tempo's streaming API.
-    /// Grafana would show such an answer as if it were complete. The default is `false`.
-    fn refuses_partial_answers(&self) -> bool {
-        false
-    }
-
     /// The time after which a query returns what it has found so far, as a partial answer. The default is 20 seconds,
     /// which is less than Grafana waits.
     fn time_limit(&self) -> Duration {

@@ -1,14 +1,13 @@
 //! The header by which every HTTP and gRPC response says that it is partial.
 //!
-//! Each API also says so in its own messages, where they have a place for it.
+//! Each API also says so in its own messages, where they have a place for it. Grafana and Jaeger show neither, so their
+//! counts and searches fail instead.
 
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use tonic::metadata::MetadataMap;
 
-use crate::engine::Report;
 use crate::error::Error;
-use crate::source::Source;
 
 /// The header, or the key of gRPC metadata. It appears once for each warning.
 const WARNING: &str = "quorate-warning";
@@ -17,11 +16,27 @@ const WARNING: &str = "quorate-warning";
 const HEADERS_MAX: usize = 8;
 const VALUE_BYTES_MAX: usize = 400;
 
-/// Fails if an answer is partial, and the source [refuses](Source::refuses_partial_answers) such answers.
-pub(crate) fn check(source: &dyn Source, report: &Report) -> Result<(), Error> {
-    match source.refuses_partial_answers() && !report.is_complete() {
-        true => Err(Error::Incomplete(report.message())),
-        false => Ok(()),
+/// Parts of the warnings that leave a search valid: it lists fewer matches, or has read a huge trace in part. Such a trace
+/// must not make all searches fail. Other nodes send their warnings as text.
+pub(crate) const SHORTENED_SEARCH: [&str; 4] = [
+    "more traces match",
+    "matching spans are not listed",
+    "only a part of its spans was examined",
+    "only a part of their spans was examined",
+];
+
+/// Part of the warning that `compare` lists only some values of an attribute, as it does for every identifier.
+pub(crate) const SHORTENED_COMPARISON: &str = "most frequent values may be missing";
+
+/// Part of the warning that an answer has only the largest series.
+pub(crate) const SHORTENED_SERIES: &str = "with the largest values are returned";
+
+/// Fails if there is a warning that contains none of the `harmless` texts.
+pub(crate) fn refuse(warnings: &[String], harmless: &[&str]) -> Result<(), Error> {
+    let is_harmless = |warning: &String| harmless.iter().any(|part| warning.contains(part));
+    match warnings.iter().all(is_harmless) {
+        true => Ok(()),
+        false => Err(Error::Incomplete(warnings.join(" "))),
     }
 }
 

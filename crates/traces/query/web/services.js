@@ -44,10 +44,9 @@ class ServicesView {
   async load() {
     try {
       const { signal } = this.aborter;
-      const [metrics, graph, now] = await Promise.all([api.operationMetrics(signal), api.serviceGraph(signal), api.live(signal)]);
-      this.seconds = Math.max(1, Number(now.uptimeS ?? 0)); // What is counted begins with the process.
+      const [metrics, graph] = await Promise.all([api.operationMetrics(signal), api.serviceGraph(signal)]);
       this.calls = graph;
-      this.operations = qualified(metrics.operations ?? [], graph.nodes ?? []).map((json) => operation(json, this.seconds));
+      this.operations = qualified(metrics.operations ?? [], graph.nodes ?? []).map(operation);
       resetColours([...(graph.nodes ?? []), ...this.operations].map((one) => one.service));
       this.draw([warnings(graph), warnings(metrics)]);
     } catch (error) {
@@ -138,7 +137,7 @@ class ServicesView {
       h("td", {}, h("a", { href: `#/search?${search}`, title: row.operation }, h("bdi", {}, row.operation))),
       h("td", { class: "faint optional" }, row.kind),
       h("td", { class: "right" }, count(row.calls)),
-      h("td", { class: "right optional", title: "On average since the collector's start" }, rate(row.perSecond)),
+      h("td", { class: "right optional", title: "On average since the start of each collector" }, rate(row.perSecond)),
       h("td", { class: `right optional ${row.errors > 0 ? "bad-text" : "faint"}` }, count(row.errors)),
       h("td", { class: `right ${row.errors > 0 ? "bad-text" : "faint"}` }, percent(row.errors, row.calls)),
       h("td", { class: "right optional" }, took(row.p50)),
@@ -152,7 +151,7 @@ class ServicesView {
   }
 }
 
-const rate = (perSecond) => (perSecond > 0 && perSecond < 0.01 ? "< 0.01" : digits(perSecond));
+const rate = (perSecond) => (perSecond === undefined ? "–" : perSecond > 0 && perSecond < 0.01 ? "< 0.01" : digits(perSecond));
 const took = (ns) => (ns === undefined ? "–" : duration(ns));
 
 function percent(part, whole) {
@@ -170,11 +169,11 @@ function qualified(operations, nodes) {
   return operations.map((one) => ({ ...one, name: one.service, service: one.namespace && namespaces.get(one.service).size > 1 ? `${one.namespace}/${one.service}` : one.service }));
 }
 
-function operation(json, seconds) {
+function operation(json) {
   return {
     name: json.name, namespace: json.namespace,
     service: json.service ?? "", operation: json.operation ?? "", kind: json.kind ?? "", calls: Number(json.calls ?? 0), errors: Number(json.errors ?? 0),
-    perSecond: Number(json.calls ?? 0) / seconds,
+    perSecond: json.perSecond,
     rate: Number(json.calls) > 0 ? Number(json.errors ?? 0) / Number(json.calls) : 0,
     p50: fromMs(json.p50Ms), p95: fromMs(json.p95Ms), p99: fromMs(json.p99Ms),
   };

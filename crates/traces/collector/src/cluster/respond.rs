@@ -110,7 +110,9 @@ pub(super) fn respond(pipeline: &Arc<Pipeline>, question: &Question) -> Reply {
             share,
             next,
         } => evaluate(pipeline, request, *share, *next),
-        Question::SpanMetrics => lookup().map(|_| Reply::json(&pipeline.span_metrics.snapshot())),
+        Question::SpanMetrics => {
+            lookup().map(|_| Reply::json(&crate::source::span_metrics(pipeline)))
+        }
         Question::ServiceGraph => lookup().map(|_| Reply::json(&pipeline.service_graph.saved())),
         Question::Region(question) => lookup().map(|_| {
             crate::region::respond(pipeline, question).map_or_else(Reply::Failed, Reply::Json)

@@ -113,10 +113,6 @@ impl Source for AllNodes {
         self.own.query_memory()
     }
 
-    fn refuses_partial_answers(&self) -> bool {
-        self.own.refuses_partial_answers()
-    }
-
     fn store(&self) -> &dyn TraceStore {
         self.own.store()
     }

@@ -1,4 +1,4 @@
-//! Metrics count an acknowledged span in every state in which it waits for its trace, and incomplete answers can be refused.
+//! Metrics count an acknowledged span in every state in which it waits for its trace, and are right or refused.
 
 use opentelemetry_proto::tonic::trace::v1::Span;
 use quorate_trace_store::{EmbeddedStore, TraceStore};
@@ -49,12 +49,12 @@ async fn late_spans_and_spans_from_before_a_restart_are_counted_once_and_found()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_setting_makes_the_partial_answers_for_grafana_errors() {
+async fn partial_answers_for_grafana_are_errors() {
     let dir = tempfile::tempdir().unwrap();
     let store = EmbeddedStore::open(&dir.path().join("store")).unwrap();
     store.set_unnamed_loss(true).unwrap();
     drop(store);
-    let collector = start(dir.path(), "[query]\nrefuse_partial = true").await;
+    let collector = start(dir.path(), "").await;
     let metrics = "q=%7B%7D%7Crate()";
     for (path, status) in [
         (format!("/tempo/api/metrics/query?{metrics}"), 503),
@@ -69,5 +69,18 @@ async fn a_setting_makes_the_partial_answers_for_grafana_errors() {
             "{path}: {answer:?}"
         );
     }
+    collector.collector.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn operations_have_a_rate() {
+    let dir = tempfile::tempdir().unwrap();
+    let collector = start(dir.path(), "").await;
+    collector.send(vec![trace(1, 0)]).await;
+    let operations = || collector.get("/api/quorate/operations").1;
+    until("the span is counted", || operations().contains("calls")).await;
+    let answer: serde_json::Value = serde_json::from_str(&operations()).unwrap();
+    let rate = answer["operations"][0]["perSecond"].as_f64();
+    assert!(rate.is_some_and(|it| it > 0.0 && it <= 1.0), "{answer}");
     collector.collector.stop().await.unwrap();
 }

@@ -120,7 +120,12 @@ impl Partial {
 
     /// Encodes the result for another node.
     pub fn to_bytes(&self) -> Vec<u8> {
-        encode(self)
+        let tables = match &self.data {
+            Data::Tables(tables) => &tables[..],
+            _ => &[],
+        };
+        // Release 0.9 ignores what follows the result.
+        encode(&(self, Vec::from_iter(tables.iter().map(Table::bounds))))
     }
 
     /// Decodes the result of [`Partial::to_bytes`].
@@ -129,7 +134,14 @@ impl Partial {
     ///
     /// [`EngineError::Format`] if the bytes are not a result of this release.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, EngineError> {
-        decode(bytes)
+        let (mut partial, rest): (Partial, _) = decode(bytes)?;
+        if let Data::Tables(tables) = &mut partial.data {
+            let bounds: Vec<_> = postcard::from_bytes(rest).unwrap_or_default();
+            for (table, bounds) in tables.iter_mut().zip(bounds) {
+                table.set_bounds(bounds);
+            }
+        }
+        Ok(partial)
     }
 }
 

@@ -153,9 +153,10 @@ impl DependencyReader for Storage {
         let end = request.end_time.and_then(nanoseconds).unwrap_or(u64::MAX);
         let links = self.0.ask(move |source, _| {
             let (graph, gaps) = source.total_service_graph();
-            Ok((graph.links(start, end), gaps))
+            warnings::refuse(&gaps, &[])?;
+            Ok(graph.links(start, end))
         });
-        let (links, gaps) = links.await?;
+        let links = links.await?;
         let dependencies = links.into_iter().map(|link| proto::Dependency {
             parent: link.parent,
             child: link.child,
@@ -163,7 +164,7 @@ impl DependencyReader for Storage {
         });
         let dependencies = dependencies.collect();
         let answer = proto::GetDependenciesResponse { dependencies };
-        Ok(warnings::grpc(answer, &gaps))
+        Ok(Response::new(answer))
     }
 }
 

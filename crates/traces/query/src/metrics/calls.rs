@@ -1,6 +1,6 @@
 //! The calls among the spans of one trace.
 
-use ahash::{AHashMap, AHashSet};
+use ahash::AHashSet;
 use quorate_analysis::conventions::{Callee, Key, Known};
 use quorate_analysis::{Parent, SpanIndex, is_same_namespace, times};
 use quorate_trace::wire::{Span, SpanKind, StatusCode};
@@ -9,18 +9,18 @@ use quorate_trace::{SpanId, TraceId};
 use super::node::Node;
 
 /// One call from a service to another, to something that makes no spans, or from a queue to a consumer.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Call<'a> {
     /// The caller's span and the callee's; one span twice if only one side has a span.
-    spans: (SpanId, SpanId),
+    pub(super) spans: (SpanId, SpanId),
     /// The span that a consumer links to.
-    link: Option<(TraceId, SpanId)>,
+    pub(super) link: Option<(TraceId, SpanId)>,
     pub(super) caller: Caller<'a>,
     pub(super) callee: Node<'a>,
     pub(super) outcome: Outcome,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum Caller<'a> {
     Known(Node<'a>),
     /// The service of a span in another trace.
@@ -28,7 +28,7 @@ pub(super) enum Caller<'a> {
 }
 
 /// The figures that a call adds to its edge.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Outcome {
     /// The adjusted count: the number of calls that this one represents.
     pub(super) weight: f64,
@@ -40,6 +40,12 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
+    /// The outcome that cancels this one.
+    pub(super) fn negated(self) -> Self {
+        let weight = -self.weight;
+        Outcome { weight, ..self }
+    }
+
     /// The outcome of a call of which only one side has a span.
     fn of(span: &Span<'_>) -> Self {
         Outcome {
@@ -145,35 +151,6 @@ fn add_deliveries<'a>(
         let queue = queue.filter(|_| is_alone);
         calls.extend(queue.map(|queue| delivery(None, Caller::Known(queue))));
     }
-}
-
-/// The calls of a trace to which spans were added, each with its earlier form if it was counted before. That is the
-/// case if its callee's span, or a client span that named the callee, was there.
-pub(super) fn calls_of_amended<'a>(
-    new: &[Span<'a>],
-    earlier: &[Span<'a>],
-) -> Vec<(Call<'a>, Option<Call<'a>>)> {
-    let key = |span: SpanId, call: &Call<'a>| (span, call.link, call.callee.name.clone());
-    let mut counted = AHashMap::new();
-    for call in calls(earlier, &SpanIndex::new(earlier)) {
-        // Repeated attempts may have one id.
-        let outcome = call.outcome;
-        let known = &mut counted
-            .entry(key(call.spans.1, &call))
-            .or_insert(call)
-            .outcome;
-        known.is_error |= outcome.is_error;
-        known.duration = known.duration.or(outcome.duration);
-        known.served = known.served.or(outcome.served);
-    }
-    let all = [new, earlier].concat();
-    let seen = calls(&all, &SpanIndex::new(&all)).into_iter().map(|call| {
-        let (caller, callee) = call.spans;
-        let earlier = counted.get(&key(callee, &call));
-        let earlier = earlier.or_else(|| counted.get(&key(caller, &call)));
-        (call, earlier.cloned())
-    });
-    seen.collect()
 }
 
 fn is_same_service(one: &Span<'_>, other: &Span<'_>) -> bool {

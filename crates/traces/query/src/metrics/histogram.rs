@@ -1,5 +1,5 @@
 //! Durations in buckets of a quarter of a power of two: quantiles are off by a quarter at most, and by a
-//! tenth on average.
+//! tenth on average. They lie between the shortest and the longest duration.
 
 use std::fmt;
 
@@ -25,6 +25,8 @@ const TOLD: std::ops::RangeInclusive<u32> = 20..=34;
 pub(super) struct Histogram {
     counts: Box<[Count; BUCKETS]>,
     sum_ns: Count,
+    /// The shortest and the longest duration, if there was one.
+    bounds_ns: Option<(u64, u64)>,
 }
 
 /// The saved form of a histogram.
@@ -33,6 +35,9 @@ struct Saved {
     sum_ns: Count,
     /// Without the zeros at the end.
     counts: Vec<Count>,
+    /// Releases up to 0.9 lack this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    bounds_ns: Option<(u64, u64)>,
 }
 
 impl From<Histogram> for Saved {
@@ -41,6 +46,7 @@ impl From<Histogram> for Saved {
         Saved {
             sum_ns: histogram.sum_ns,
             counts: histogram.counts[..used.map_or(0, |last| last + 1)].to_vec(),
+            bounds_ns: histogram.bounds_ns,
         }
     }
 }
@@ -52,6 +58,8 @@ impl From<Saved> for Histogram {
             *own = count;
         }
         histogram.sum_ns = saved.sum_ns;
+        let is_used = histogram.counts.iter().any(|count| count.0 > 0.0);
+        histogram.bounds_ns = saved.bounds_ns.or(is_used.then_some((0, u64::MAX)));
         histogram
     }
 }
@@ -61,6 +69,7 @@ impl Default for Histogram {
         Histogram {
             counts: Box::new([Count::default(); BUCKETS]),
             sum_ns: Count::default(),
+            bounds_ns: None,
         }
     }
 }
@@ -90,6 +99,12 @@ impl Histogram {
     pub(super) fn record(&mut self, ns: u64, weight: f64) {
         self.counts[bucket(ns)] += Count(weight);
         self.sum_ns += Count(ns as f64 * weight);
+        self.include((ns, ns));
+    }
+
+    fn include(&mut self, (least, greatest): (u64, u64)) {
+        let own = self.bounds_ns.get_or_insert((least, greatest));
+        *own = (own.0.min(least), own.1.max(greatest));
     }
 
     /// Adds what another has counted.
@@ -98,11 +113,28 @@ impl Histogram {
             *own += *others;
         }
         self.sum_ns += other.sum_ns;
+        if let Some(bounds_ns) = other.bounds_ns {
+            self.include(bounds_ns);
+        }
+    }
+
+    pub(super) fn negated(&self) -> Histogram {
+        Histogram {
+            counts: Box::new(self.counts.map(|count| Count(-count.0))),
+            sum_ns: Count(-self.sum_ns.0),
+            bounds_ns: self.bounds_ns,
+        }
+    }
+
+    /// The counts of all buckets, and the sum.
+    pub(super) fn totals(&self) -> impl Iterator<Item = Count> {
+        self.counts.iter().copied().chain([self.sum_ns])
     }
 
     /// Milliseconds that so great a part of the durations does not exceed, interpolated in its bucket.
     pub(super) fn quantile_ms(&self, part: f64) -> f64 {
-        let wanted = part * Count::sum(self.counts.iter()).0;
+        let (least, greatest) = self.bounds_ns.unwrap_or_default();
+        let wanted = part * Count::sum(self.counts.iter().filter(|count| count.0 > 0.0)).0;
         let mut before = 0.0;
         for (at, count) in self
             .counts
@@ -114,7 +146,8 @@ impl Histogram {
             if before + count >= wanted {
                 let start = if at == 0 { 0.0 } else { end(at - 1) };
                 let within = (wanted - before) / count;
-                return (start + (end(at) - start) * within) / 1e6;
+                let estimate = start + (end(at) - start) * within;
+                return estimate.max(least as f64).min(greatest as f64) / 1e6;
             }
             before += count;
         }

@@ -8,13 +8,9 @@ use quorate_analysis::LastUse;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::histogram::Histogram;
+use super::counts::{Counts, HOUR_NS};
 use super::node::{Kind, Node, Shown, show};
 use super::{Count, GraphEdge, GraphNode, Label, Link, OTHER, ServiceGraphReport, listed};
-
-/// The number of hours for which calls are counted separately, so that a window can be queried.
-const HOURS: usize = 48;
-pub(super) const HOUR_NS: u64 = 3_600_000_000_000;
 
 /// A snapshot of the calls between services. See [`ServiceGraph::saved`](super::ServiceGraph::saved).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -31,19 +27,6 @@ pub(super) struct SavedEdge {
     pub(super) used: LastUse,
 }
 
-/// The figures of an edge.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Counts {
-    pub(super) calls: Count,
-    pub(super) errors: Count,
-    /// As the caller sees them.
-    pub(super) durations: Histogram,
-    /// As the callee sees them.
-    pub(super) served: Histogram,
-    /// Hour since 1970 and calls in it, ascending.
-    hours: Vec<(u64, Count)>,
-}
-
 /// The serialised form of an edge. Files of release 0.2 lack `nodes`.
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -56,6 +39,9 @@ struct Record {
     nodes: Option<(Node<'static>, Node<'static>)>,
     #[serde(default, skip_serializing_if = "LastUse::is_recent")]
     used: LastUse,
+    /// The negative figures, without their sign.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    withdrawn: Option<Counts>,
     #[serde(flatten)]
     counts: Counts,
 }
@@ -69,13 +55,17 @@ impl From<SavedEdge> for Record {
             peer: (kind != Kind::Service).then(|| kind.name().to_owned()),
             nodes: Some((edge.caller, edge.callee)),
             used: edge.used,
+            withdrawn: edge.counts.has_negative().then(|| edge.counts.negated()),
             counts: edge.counts,
         }
     }
 }
 
 impl From<Record> for SavedEdge {
-    fn from(record: Record) -> Self {
+    fn from(mut record: Record) -> Self {
+        if let Some(withdrawn) = &record.withdrawn {
+            record.counts.add(&withdrawn.negated());
+        }
         let mut peers = [Kind::Database, Kind::Queue, Kind::Host].into_iter();
         let kind = peers.find(|kind| record.peer.as_deref() == Some(kind.name()));
         let (caller, callee) = record.nodes.unwrap_or_else(|| {
@@ -90,28 +80,6 @@ impl From<Record> for SavedEdge {
             callee: callee.with_stable_product().with_parsed_address(),
             counts: record.counts,
             used: record.used,
-        }
-    }
-}
-
-impl Counts {
-    pub(super) fn add(&mut self, other: &Counts) {
-        self.calls += other.calls;
-        self.errors += other.errors;
-        self.durations.add(&other.durations);
-        self.served.add(&other.served);
-        for (hour, calls) in &other.hours {
-            self.add_in_hour(*hour, *calls);
-        }
-    }
-
-    pub(super) fn add_in_hour(&mut self, hour: u64, calls: Count) {
-        match self.hours.binary_search_by_key(&hour, |(hour, _)| *hour) {
-            Ok(at) => self.hours[at].1 += calls,
-            Err(at) => self.hours.insert(at, (hour, calls)),
-        }
-        if self.hours.len() > HOURS {
-            self.hours.remove(0);
         }
     }
 }
@@ -145,13 +113,13 @@ impl SavedServiceGraph {
 
     /// All nodes and edges, sorted by name.
     pub fn report(&self) -> ServiceGraphReport {
-        self.named().report()
+        self.reported().report()
     }
 
     /// The answer of `/api/quorate/service-graph`: the [report](Self::report), and `warnings` if a limit was reached.
     /// A node with a namespace or a qualified name also has `namespace` or its plain `name`.
     pub fn to_json(&self) -> serde_json::Value {
-        let named = self.named();
+        let named = self.reported();
         let mut json = json!(named.report());
         for (at, shown) in named.nodes.values().enumerate() {
             if shown.label != shown.node.name {
@@ -191,12 +159,12 @@ impl SavedServiceGraph {
                 call_count: Count::sum(hours.map(|(_, calls)| calls)).rounded(),
             }
         };
-        let links = self.named().edges.into_iter().map(link);
+        let links = self.reported().edges.into_iter().map(link);
         links.filter(|link| link.call_count > 0).collect()
     }
 
     pub(super) fn prometheus(&self) -> String {
-        let edges = self.named().edges.into_iter();
+        let edges = Named::new(&self.edges.iter()).edges.into_iter();
         let labelled: Vec<_> = edges
             .filter(|(_, counts)| counts.calls.rounded() > 0)
             .map(|((caller, callee), counts)| {
@@ -236,10 +204,35 @@ impl SavedServiceGraph {
         out
     }
 
-    fn named(&self) -> Named<'_> {
-        let shown = show((self.edges.iter()).flat_map(|edge| [&edge.caller, &edge.callee]));
+    /// The edges that have calls.
+    fn reported(&self) -> Named<'_> {
+        let has_calls = |counts: &Counts| counts.calls.rounded() > 0;
+        let mut named = Named::new(&self.edges.iter().filter(|edge| has_calls(&edge.counts)));
+        // A withdrawal exceeds the calls of its edge if those were lost in a crash, or were counted in an overflow.
+        for edge in self.edges.iter().filter(|edge| edge.counts.calls.0 <= -0.5) {
+            let label = |own: &Node<'_>| {
+                let shown = named.nodes.values().find(|shown| shown.node == own);
+                shown.map_or(OTHER, |shown| &shown.label)
+            };
+            let (caller, callee) = (label(&edge.caller), label(&edge.callee));
+            let overflow = [(caller, OTHER), (OTHER, callee), (OTHER, OTHER)]
+                .map(|(caller, callee)| (caller.to_owned(), callee.to_owned()))
+                .into_iter()
+                .find(|key| named.edges.contains_key(key));
+            if let Some(key) = overflow {
+                named.edges.entry(key).or_default().add(&edge.counts);
+            }
+        }
+        named.edges.retain(|_, counts| has_calls(counts));
+        named
+    }
+}
+
+impl<'n> Named<'n> {
+    fn new(saved: &(impl Iterator<Item = &'n SavedEdge> + Clone)) -> Self {
+        let shown = show(saved.clone().flat_map(|edge| [&edge.caller, &edge.callee]));
         let mut edges: BTreeMap<_, Counts> = BTreeMap::new();
-        for edge in &self.edges {
+        for edge in saved.clone() {
             let label = |node| shown[node].label.clone();
             let counts = edges.entry((label(&edge.caller), label(&edge.callee)));
             counts.or_default().add(&edge.counts);
@@ -250,9 +243,7 @@ impl SavedServiceGraph {
             edges,
         }
     }
-}
 
-impl Named<'_> {
     fn report(&self) -> ServiceGraphReport {
         let mut incoming: BTreeMap<&str, (Count, Count)> = BTreeMap::new();
         for ((_, callee), counts) in &self.edges {
@@ -266,14 +257,14 @@ impl Named<'_> {
                 service: shown.label.clone(),
                 kind: shown.node.kind.name(),
                 calls: calls.rounded(),
-                errors: errors.rounded(),
+                errors: errors.rounded().min(calls.rounded()),
             }
         };
         let edge = |((caller, callee), counts): (&(String, String), &Counts)| GraphEdge {
             caller: caller.clone(),
             callee: callee.clone(),
             calls: counts.calls.rounded(),
-            errors: counts.errors.rounded(),
+            errors: counts.errors.rounded().min(counts.calls.rounded()),
             p50_ms: counts.durations.quantile_ms(0.5),
             p95_ms: counts.durations.quantile_ms(0.95),
             p99_ms: counts.durations.quantile_ms(0.99),

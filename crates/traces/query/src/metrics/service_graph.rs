@@ -6,6 +6,9 @@
 //! | a client or producer span without children | to the service, database, queue or host that its attributes name |
 //! | a link of a consumer span, or a consumer span without parent and links | from the queue that the span names |
 //! | a link of a consumer span that names no queue | from the producer's service, if this collector seals the two spans within about 8000 messages of each other |
+//!
+//! Late spans can [change a call](super::amendment) that was counted, which is then withdrawn. A Prometheus counter must
+//! never fall, because that reads as a restart. So a call that was scraped stays in its series, and only the reports move it.
 
 use std::time::Duration;
 
@@ -15,11 +18,13 @@ use quorate_analysis::{LastUse, SpanIndex, quota};
 use quorate_trace::wire::{Span, SpanKind};
 use serde::Serialize;
 
-use super::calls::{Call, Caller, Outcome, calls, calls_of_amended};
+use super::OVERFLOW_SHARE;
+use super::amendment::changes;
+use super::calls::{Call, Caller, Outcome, calls};
+use super::counts::{Counts, HOUR_NS};
 use super::links::Links;
 use super::node::Node;
-use super::saved::{Counts, HOUR_NS, SavedEdge, SavedServiceGraph};
-use super::{Count, OVERFLOW_SHARE};
+use super::saved::{SavedEdge, SavedServiceGraph};
 
 /// Calls between services, with errors and durations.
 ///
@@ -46,16 +51,52 @@ struct State {
     /// The number of edges that each service has.
     owners: AHashMap<Node<'static>, usize>,
     links: Links,
+    /// Calls that the counters keep although they were withdrawn. As many late calls stay out of the counters.
+    surplus: f64,
 }
 
 struct Edge {
     caller: Node<'static>,
     callee: Node<'static>,
-    /// Since the start of the process.
-    counts: Counts,
-    /// Before the start of the process.
-    before: Option<Counts>,
+    /// The counters as they were at the last scrape.
+    scraped: Option<Counts>,
+    /// The growth of the counters since then.
+    fresh: Counts,
+    /// What only the reports have: the counts of earlier processes, and changes to scraped calls.
+    uncounted: Option<Counts>,
     used: LastUse,
+}
+
+impl Edge {
+    fn total(&self) -> Counts {
+        let mut all = self.fresh.clone();
+        let others = self.scraped.iter().chain(&self.uncounted);
+        others.for_each(|counts| all.add(counts));
+        all
+    }
+
+    /// Whether all calls were withdrawn before a scrape.
+    fn is_empty(&self) -> bool {
+        self.scraped.is_none() && self.uncounted.is_none() && self.fresh.is_zero()
+    }
+
+    fn count_in_reports(&mut self, outcome: Outcome, hour: u64) {
+        self.used = LastUse::RECENT;
+        self.uncounted.get_or_insert_default().count(outcome, hour);
+    }
+
+    /// Adds to the counters what has become known of a scraped call: that it failed, or how long it took.
+    fn complete(&mut self, before: Outcome, now: Outcome) {
+        let more = Outcome {
+            weight: before.weight,
+            is_error: now.is_error && !before.is_error,
+            duration: now.duration.filter(|_| before.duration.is_none()),
+            served: now.served.filter(|_| before.served.is_none()),
+        };
+        self.fresh.record(more);
+        let uncounted = self.uncounted.get_or_insert_default();
+        uncounted.record(more.negated());
+    }
 }
 
 /// Services and the calls between them.
@@ -114,7 +155,7 @@ pub struct Link {
 }
 
 impl Default for ServiceGraph {
-    /// A graph of at most 5 000 edges: about 15 MB when full, and as much again for restored counts.
+    /// A graph of at most 5 000 edges: about 15 MB when full, and as much again each for scraped and restored counts.
     fn default() -> Self {
         ServiceGraph::new(5_000)
     }
@@ -155,15 +196,16 @@ impl ServiceGraph {
         }
     }
 
-    /// Counts the calls that `new` spans add to a trace of which the `earlier` ones were counted.
+    /// Updates the calls of a trace that has got `new` spans. Its `earlier` ones were counted, perhaps by another collector.
     pub fn observe_amended(&self, new: &[Span<'_>], earlier: &[Span<'_>], now_ns: u64) {
-        let calls = calls_of_amended(new, earlier);
+        let (changes, hour) = (changes(new, earlier), now_ns / HOUR_NS);
         let mut state = self.state.lock();
-        state.note_producers(new, now_ns / HOUR_NS);
-        for (call, earlier) in &calls {
-            match earlier {
-                Some(earlier) => state.correct(earlier, call.outcome),
-                None => state.count_call(call, now_ns / HOUR_NS),
+        state.note_producers(new, hour);
+        for change in &changes {
+            match change {
+                (Some(before), now) => state.replace(before, now.as_ref(), hour),
+                (None, Some(call)) => state.count_late(call, hour),
+                (None, None) => {}
             }
         }
     }
@@ -171,11 +213,9 @@ impl ServiceGraph {
     /// A snapshot of all counts, to be [restored](ServiceGraph::restore) after a restart or
     /// [merged](SavedServiceGraph::merge) with those of other collectors.
     pub fn saved(&self) -> SavedServiceGraph {
-        self.snapshot(|edge| {
-            let mut all = edge.counts.clone();
-            edge.before.iter().for_each(|before| all.add(before));
-            all
-        })
+        let mut saved = self.snapshot(|edge| edge.total());
+        saved.edges.retain(|edge| !edge.counts.is_zero());
+        saved
     }
 
     /// Restores the counts of an earlier process. Call this before any trace is observed.
@@ -183,11 +223,11 @@ impl ServiceGraph {
         let mut state = self.state.lock();
         for saved in saved.edges {
             let edge = state.edge(&saved.caller, &saved.callee);
-            edge.used = match edge.before {
+            edge.used = match edge.uncounted {
                 Some(_) => edge.used.later(saved.used),
                 None => saved.used,
             };
-            edge.before.get_or_insert_default().add(&saved.counts);
+            edge.uncounted.get_or_insert_default().add(&saved.counts);
         }
     }
 
@@ -197,7 +237,7 @@ impl ServiceGraph {
         let state = &mut *self.state.lock();
         state.links.expire(now_ns, max_age);
         let edges = &mut state.edges;
-        edges.retain_mut(|edge| edge.used.survives(now_ns, max_age));
+        edges.retain_mut(|edge| edge.used.survives(now_ns, max_age) && !edge.is_empty());
         if edges.len() < state.positions.len() {
             state.index_again();
         }
@@ -218,16 +258,24 @@ impl ServiceGraph {
     /// histograms `…_request_client_seconds` and `…_request_server_seconds`, of which Grafana's service graph reads the
     /// second.
     pub fn prometheus(&self) -> String {
-        self.snapshot(|edge| edge.counts.clone()).prometheus()
+        let counters = self.snapshot(|edge| {
+            if !edge.fresh.is_zero() {
+                let fresh = std::mem::take(&mut edge.fresh);
+                edge.scraped.get_or_insert_default().add(&fresh);
+            }
+            edge.scraped.clone().unwrap_or_default()
+        });
+        counters.prometheus()
     }
 
     /// Copies the edges, so that nothing is sorted or rendered under the lock.
-    fn snapshot(&self, counts: impl Fn(&Edge) -> Counts) -> SavedServiceGraph {
-        let state = self.state.lock();
-        let edges = state.edges.iter().map(|edge| SavedEdge {
+    fn snapshot(&self, counts: impl Fn(&mut Edge) -> Counts) -> SavedServiceGraph {
+        let mut state = self.state.lock();
+        let edges = state.edges.iter_mut().filter(|edge| !edge.is_empty());
+        let edges = edges.map(|edge| SavedEdge {
+            counts: counts(edge),
             caller: edge.caller.clone(),
             callee: edge.callee.clone(),
-            counts: counts(edge),
             used: edge.used,
         });
         SavedServiceGraph {
@@ -238,21 +286,6 @@ impl ServiceGraph {
 
 fn is_producer(span: &Span<'_>) -> bool {
     span.kind == SpanKind::Producer
-}
-
-impl Counts {
-    /// Counts the failure and the durations of a call, as far as they are known.
-    fn record(&mut self, outcome: Outcome) {
-        if outcome.is_error {
-            self.errors += Count(outcome.weight);
-        }
-        if let Some(duration) = outcome.duration {
-            self.durations.record(duration, outcome.weight);
-        }
-        if let Some(served) = outcome.served {
-            self.served.record(served, outcome.weight);
-        }
-    }
 }
 
 impl State {
@@ -282,26 +315,42 @@ impl State {
     }
 
     fn count(&mut self, caller: &Node<'_>, callee: &Node<'_>, outcome: Outcome, hour: u64) {
-        let Edge { counts, used, .. } = self.edge(caller, callee);
-        *used = LastUse::RECENT;
-        counts.calls += Count(outcome.weight);
-        counts.add_in_hour(hour, Count(outcome.weight));
-        counts.record(outcome);
+        let edge = self.edge(caller, callee);
+        edge.used = LastUse::RECENT;
+        edge.fresh.count(outcome, hour);
     }
 
-    /// Adds what has become known of a call since it was counted: that it failed, or how long it took.
-    fn correct(&mut self, earlier: &Call<'_>, now: Outcome) {
-        let Caller::Known(caller) = &earlier.caller else {
+    fn count_late(&mut self, call: &Call<'_>, hour: u64) {
+        match &call.caller {
+            Caller::Known(caller) if self.surplus >= call.outcome.weight => {
+                self.surplus -= call.outcome.weight;
+                let edge = self.edge(caller, &call.callee);
+                edge.count_in_reports(call.outcome, hour);
+            }
+            _ => self.count_call(call, hour),
+        }
+    }
+
+    /// Withdraws a call, and counts the form that it has `now`, if any.
+    fn replace(&mut self, before: &Call<'_>, now: Option<&Call<'_>>, hour: u64) {
+        // The edge of a message from another trace is not known, so the message stays as it was counted.
+        let Caller::Known(caller) = &before.caller else {
             return;
         };
-        let before = earlier.outcome;
-        if let Some(at) = self.find(caller, &earlier.callee) {
-            self.edges[at].counts.record(Outcome {
-                weight: before.weight,
-                is_error: now.is_error && !before.is_error,
-                duration: now.duration.filter(|_| before.duration.is_none()),
-                served: now.served.filter(|_| before.served.is_none()),
-            });
+        let edge = self.edge(caller, &before.callee);
+        if edge.fresh.try_withdraw(before.outcome, hour) {
+            now.into_iter().for_each(|now| self.count_call(now, hour));
+            return;
+        }
+        edge.count_in_reports(before.outcome.negated(), hour);
+        let Some(now) = now else {
+            self.surplus += before.outcome.weight;
+            return;
+        };
+        edge.complete(before.outcome, now.outcome);
+        if let Caller::Known(caller) = &now.caller {
+            let edge = self.edge(caller, &now.callee);
+            edge.count_in_reports(now.outcome, hour);
         }
     }
 
@@ -369,8 +418,9 @@ impl State {
         self.edges.push(Edge {
             caller: caller.to_static(),
             callee: callee.to_static(),
-            counts: Counts::default(),
-            before: None,
+            scraped: None,
+            fresh: Counts::default(),
+            uncounted: None,
             used: LastUse::RECENT,
         });
         self.edges.len() - 1

@@ -47,6 +47,9 @@ struct Key<T> {
 struct Cell {
     by_status: [Count; 3],
     durations: Histogram,
+    /// Spans per second, in a snapshot [that has rates](SpanMetricsSnapshot::with_rates).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    per_second: Option<f64>,
     #[serde(skip)]
     used: LastUse,
 }
@@ -184,11 +187,25 @@ impl SpanMetrics {
 }
 
 impl SpanMetricsSnapshot {
+    /// Adds the average rates of a collector that has counted for this long. The nodes of a cluster have started at
+    /// different times, so a merge adds up their rates. An operation has no rate if one of its parts has none.
+    #[must_use]
+    pub fn with_rates(mut self, uptime: Duration) -> Self {
+        for (_, cell) in &mut self.operations {
+            cell.per_second = Some(Count::sum(&cell.by_status).0 / uptime.as_secs_f64().max(1.0));
+        }
+        self
+    }
+
     /// Adds the spans that another collector has counted. The order in which snapshots are merged does not matter.
     pub fn merge(&mut self, other: SpanMetricsSnapshot) {
         let mut merged: BTreeMap<_, Cell> = BTreeMap::new();
         for (key, cell) in self.operations.drain(..).chain(other.operations) {
-            let sum = merged.entry(key).or_default();
+            let Some(sum) = merged.get_mut(&key) else {
+                merged.insert(key, cell);
+                continue;
+            };
+            sum.per_second = sum.per_second.zip(cell.per_second).map(|(a, b)| a + b);
             for (own, others) in sum.by_status.iter_mut().zip(cell.by_status) {
                 *own += others;
             }
@@ -199,14 +216,17 @@ impl SpanMetricsSnapshot {
 
     /// All metrics, the busiest operations first. Services of one name in different namespaces have separate entries.
     pub fn report(&self) -> Vec<OperationMetrics> {
-        self.rows().into_iter().map(|(_, row)| row).collect()
+        self.rows().into_iter().map(|(.., row)| row).collect()
     }
 
     /// The answer of `/api/quorate/operations`: the [report](Self::report) as `operations`, and `warnings` if a limit
-    /// was reached. An operation whose service has a namespace also has `namespace`.
+    /// was reached. An operation whose service has a namespace also has `namespace`, and one with a rate has `perSecond`.
     pub fn to_json(&self) -> serde_json::Value {
-        let rows = self.rows().into_iter().map(|(namespace, row)| {
+        let rows = self.rows().into_iter().map(|(namespace, per_second, row)| {
             let mut row = json!(row);
+            if let Some(per_second) = per_second {
+                row["perSecond"] = per_second.into();
+            }
             if !namespace.is_empty() {
                 row["namespace"] = namespace.into();
             }
@@ -225,8 +245,8 @@ impl SpanMetricsSnapshot {
         json
     }
 
-    /// The report, with the namespace of each operation's service.
-    fn rows(&self) -> Vec<(&str, OperationMetrics)> {
+    /// The report, with the namespace of each operation's service, and its rate.
+    fn rows(&self) -> Vec<(&str, Option<f64>, OperationMetrics)> {
         let rows = self.operations.iter().map(|(key, cell)| {
             let metrics = OperationMetrics {
                 service: key.service.clone(),
@@ -238,11 +258,11 @@ impl SpanMetricsSnapshot {
                 p95_ms: cell.durations.quantile_ms(0.95),
                 p99_ms: cell.durations.quantile_ms(0.99),
             };
-            (key.namespace.as_str(), metrics)
+            (key.namespace.as_str(), cell.per_second, metrics)
         });
         let mut rows: Vec<_> = rows.collect();
         // The sort is stable, so operations that are equally busy stay in the order of their names.
-        rows.sort_by_key(|(_, metrics)| std::cmp::Reverse(metrics.calls));
+        rows.sort_by_key(|(.., metrics)| std::cmp::Reverse(metrics.calls));
         rows
     }
 }

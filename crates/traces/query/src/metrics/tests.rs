@@ -8,6 +8,7 @@ use serde_json::json;
 use super::*;
 
 mod counts;
+mod late;
 mod nodes;
 
 const HOUR_NS: u64 = 3_600_000_000_000;
@@ -55,11 +56,7 @@ fn operations_are_counted_by_kind_and_status() {
     let report = metrics.report();
     let figures: Vec<_> = report.iter().map(|m| (m.kind, m.calls, m.errors)).collect();
     assert_eq!(figures, [("server", 2, 1), ("client", 1, 0)]);
-    assert!(
-        (8.0..=12.0).contains(&report[0].p99_ms),
-        "{}",
-        report[0].p99_ms
-    );
+    assert_eq!([report[0].p50_ms, report[0].p99_ms], [10.0; 2]);
     let text = metrics.prometheus();
     let labels = "service=\"a\",span_name=\"get\",span_kind=\"SPAN_KIND_SERVER\"";
     for line in [

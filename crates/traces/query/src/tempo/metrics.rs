@@ -1,10 +1,11 @@
 //! Tempo's metrics queries.
 //!
 //! The parameters are `q` (or `query`), `start`, `end`, `since` and `maxSeries`. A range query also has `step` and
-//! `exemplars`. An instant query has one value for the whole time range.
+//! `exemplars`. An instant query has one value for the whole time range. A partial count is an error unless the query has
+//! `allowPartial`, which is not a parameter of Tempo.
 
 use super::{SECOND_NS, key_values, range_ns, search_metrics, status};
-use crate::engine::{Answer, Intervals, MetricsRequest, TimeSeries};
+use crate::engine::{Answer, Intervals, MetricsRequest, Report, TimeSeries};
 use crate::error::Error;
 use crate::parameters::{Parameters, duration_ns, now_ns};
 use crate::source::{Limits, Source};
@@ -12,7 +13,7 @@ use crate::tempopb::{
     self, Exemplar, InstantSeries, QueryInstantResponse, QueryRangeResponse, Sample,
 };
 use crate::traceql::Label;
-use crate::warnings;
+use crate::warnings::{self, SHORTENED_COMPARISON, SHORTENED_SERIES};
 
 const MILLISECOND_NS: u64 = 1_000_000;
 /// The length of the time range if it has no start.
@@ -43,7 +44,7 @@ pub(super) fn range(
         mut value,
         mut report,
     } = request.run(source)?;
-    warnings::check(source, &report)?;
+    refuse_partial(parameters, &report)?;
     if steps.is_some() && intervals.end_ns(0) > now_ns {
         value.clear();
         report.warn(
@@ -68,7 +69,7 @@ pub(super) fn instant(
     parameters: &Parameters,
 ) -> Result<Answer<QueryInstantResponse>, Error> {
     let Answer { value, report } = request(parameters, whole(parameters)?, 0)?.run(source)?;
-    warnings::check(source, &report)?;
+    refuse_partial(parameters, &report)?;
     let series = value.into_iter().map(|one| InstantSeries {
         labels: key_values(one.labels),
         value: one.values[0],
@@ -80,6 +81,17 @@ pub(super) fn instant(
         message: report.message(),
     };
     Ok(Answer { value, report })
+}
+
+fn refuse_partial(parameters: &Parameters, report: &Report) -> Result<(), Error> {
+    if parameters.flag("allowPartial")? {
+        return Ok(());
+    }
+    let harmless: &[&str] = match parameters.number::<usize>("maxSeries")? {
+        Some(1..) => &[SHORTENED_COMPARISON, SHORTENED_SERIES],
+        _ => &[SHORTENED_COMPARISON],
+    };
+    warnings::refuse(&report.warnings, harmless)
 }
 
 fn request(

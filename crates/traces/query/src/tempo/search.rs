@@ -44,7 +44,7 @@ pub(super) fn answer(
         ..Search::default()
     };
     let Answer { value, report } = search.run(source, limits)?;
-    crate::warnings::check(source, &report)?;
+    crate::warnings::refuse(&report.warnings, &crate::warnings::SHORTENED_SEARCH)?;
     let value = SearchResponse {
         traces: value.into_iter().map(trace).collect(),
         metrics: Some(search_metrics(&report)),

@@ -479,6 +479,36 @@ fn metrics_equal_a_plain_scan() {
 }
 
 #[test]
+fn quantiles_lie_between_the_least_and_the_greatest_value() {
+    let ask = |function: &str| {
+        let q = format!("{{}} | {function} by (resource.service.name)");
+        let (start, end) = (START / 1_000_000_000 - 60, START / 1_000_000_000 + 600);
+        let (start, end) = (start.to_string(), end.to_string());
+        let parameters = [("q", &*q), ("start", &start), ("end", &end), ("step", "5s")];
+        let answers = WORLD.ask("/tempo/api/metrics/query_range", &parameters);
+        answers.map(|answer| {
+            let samples = items(&answer["series"]).flat_map(|series| items(&series["samples"]));
+            Vec::from_iter(samples.map(|sample| sample["value"].as_f64().unwrap_or(0.0)))
+        })
+    };
+    let [least, _] = ask("min_over_time(duration)");
+    let [greatest, _] = ask("max_over_time(duration)");
+    assert!(!least.is_empty());
+    // The repeated query reads the cache.
+    for part in [0.0, 0.99, 0.99] {
+        for found in ask(&format!("quantile_over_time(duration, {part})")) {
+            for ((found, least), greatest) in found.iter().zip(&least).zip(&greatest) {
+                assert!(
+                    least <= found && found <= greatest,
+                    "{least} {found} {greatest}"
+                );
+            }
+            assert_eq!(found.len(), least.len());
+        }
+    }
+}
+
+#[test]
 fn comparisons_equal_a_plain_scan() {
     check(
         scaled(7, 20),

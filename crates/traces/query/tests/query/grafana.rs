@@ -121,9 +121,17 @@ async fn histograms_and_quantiles_are_in_seconds_with_tempos_buckets() {
     // The fourth of six spans is the second of four in its bucket.
     let quantiles = instant("{} | quantile_over_time(duration, 1, 0.6, 0)", "p").await;
     let interpolated = 1_073_741_824.0 * (-0.5f64).exp2() / 1e9;
+    let extreme = async |function: &str| {
+        let answer = ask(
+            "/tempo/api/metrics/query",
+            &format!("{{}} | {function}(duration)"),
+        )
+        .await;
+        answer["series"][0]["value"].clone()
+    };
     assert_eq!(quantiles[0], json!([0.0, 0.033554432]));
     assert!((quantiles[1][1].as_f64().unwrap() - interpolated).abs() < 1e-12);
-    assert_eq!(quantiles[2], json!([1.0, 1.073741824]));
+    assert_eq!(quantiles[2], json!([1.0, extreme("max_over_time").await]));
 }
 
 #[tokio::test]

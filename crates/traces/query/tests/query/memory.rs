@@ -38,7 +38,12 @@ fn collector(bytes: usize) -> (QueryMemory, Router) {
 async fn count_by(router: &Router, field: &str) -> Value {
     let q = format!("{{}} | count_over_time() by ({field})");
     let [start, end] = [0, 60].map(|it| (START / 1_000_000_000 + it).to_string());
-    let parameters = [("q", q.as_str()), ("start", &start), ("end", &end)];
+    let parameters = [
+        ("q", q.as_str()),
+        ("start", &start),
+        ("end", &end),
+        ("allowPartial", "true"),
+    ];
     json(router, "/tempo/api/metrics/query", &parameters).await
 }
 

@@ -177,6 +177,11 @@ impl Source for Node {
 }
 
 impl Source for Cluster {
+    fn total_service_graph(&self) -> (quorate_query::SavedServiceGraph, Vec<String>) {
+        let gaps = self.unreachable.map(|_| UNREACHABLE.to_owned());
+        (self.service_graph().saved(), Vec::from_iter(gaps))
+    }
+
     fn evaluate(&self, request: &engine::Request) -> Result<Partial, EngineError> {
         let mut all = Partial::default();
         for (number, node) in self.nodes.iter().enumerate() {

@@ -18,6 +18,7 @@ const SEARCH: &str = "/tempo/api/search";
 const RANGE: &str = "/tempo/api/metrics/query_range";
 const INSTANT: &str = "/tempo/api/metrics/query";
 const MINUTE: [(&str, &str); 2] = [("start", "1699999990"), ("end", "1700000050")];
+const ALLOW_PARTIAL: (&str, &str) = ("allowPartial", "true");
 
 /// The routes that list services or operations, each with the place of a warning in its answer.
 const NAME_LISTS: [(&str, &str); 5] = [
@@ -81,9 +82,9 @@ async fn traceql_finds_and_counts_traces_behind_thousands_of_newer_ones() {
     );
 }
 
-/// Checks that every search, list and metric is marked as partial for this reason.
+/// Checks that every search, list and metric fails or is marked as partial for this reason.
 async fn assert_searches_are_partial(router: &Router, reason: &str) {
-    let rate = [("q", "{} | rate()"), MINUTE[0], MINUTE[1]];
+    let rate = [("q", "{} | rate()"), MINUTE[0], MINUTE[1], ALLOW_PARTIAL];
     let jobs = ("/metrics/totalJobs", json!(2));
     let shop = [("service", "shop")];
     for (path, parameters, (place, mark)) in [
@@ -92,8 +93,6 @@ async fn assert_searches_are_partial(router: &Router, reason: &str) {
             &shop[..],
             ("/complete", json!(false)),
         ),
-        ("/api/traces", &shop, ("/errors/0/code", json!(206))),
-        (SEARCH, &[], jobs.clone()),
         ("/tempo/api/search/tags", &[], jobs.clone()),
         ("/tempo/api/v2/search/tags", &[], jobs.clone()),
         ("/tempo/api/search/tag/host.name/values", &[], jobs.clone()),
@@ -112,13 +111,20 @@ async fn assert_searches_are_partial(router: &Router, reason: &str) {
     let method = "/quorate.query.v1.Query/Search";
     let (answer, _) = rpc(router, method, &proto::SearchRequest::default()).await;
     assert!(warning(&answer).contains(reason));
+    // Grafana shows no warnings for these.
+    for (path, parameters) in [
+        ("/api/traces", &shop[..]),
+        (SEARCH, &[]),
+        (RANGE, &rate[..3]),
+        (INSTANT, &rate[..3]),
+    ] {
+        let answer = call(router, path, parameters).await;
+        assert_eq!(answer.status, 503, "{path}");
+        assert!(answer.text().contains(reason), "{path}");
+    }
     let method = "/tempopb.StreamingQuerier/Search";
-    let (_, message) = rpc(router, method, &tempopb::SearchRequest::default()).await;
-    let metrics = tempopb::SearchResponse::decode(message)
-        .unwrap()
-        .metrics
-        .unwrap();
-    assert!(metrics.completed_jobs < metrics.total_jobs);
+    let (answer, _) = rpc(router, method, &tempopb::SearchRequest::default()).await;
+    assert_eq!(answer.headers["grpc-status"], "14");
 }
 
 #[tokio::test]
@@ -208,6 +214,8 @@ async fn every_api_reports_a_trace_that_is_cut() {
     for node in [open, stored] {
         let router = Cluster::of(node).router(limits);
         assert_trace_is_partial(&router, "of its 400 spans").await;
+        // One large trace must not make the searches for its service fail.
+        json(&router, "/api/traces", &[("service", "shop")]).await;
     }
 }
 
@@ -236,6 +244,11 @@ async fn every_api_reports_a_node_that_does_not_answer() {
         assert_eq!(warning(&answer), UNREACHABLE, "{method}");
         assert_eq!(contains(&message, UNREACHABLE), method == "FindTraces");
     }
+    assert_eq!(call(&router, "/api/dependencies", &[]).await.status, 503);
+    let method = "/jaeger.storage.v2.DependencyReader/GetDependencies";
+    let request = jaeger_storage::GetDependenciesRequest::default();
+    let (answer, _) = rpc(&router, method, &request).await;
+    assert_eq!(answer.headers["grpc-status"], "14");
     // The trace is not known to be absent.
     for prefix in [
         "/api",
@@ -307,6 +320,7 @@ async fn limits_on_the_size_of_an_answer_are_reported() {
             2,
             "first 2 of 3",
         ),
+        (SEARCH, &[("limit", "9")], "traces", 4, "at most 4 traces"),
         (RANGE, &by_id, "series", 2, "has 5 series"),
         (
             "/tempo/api/search/tag/trace:id/values",
@@ -339,8 +353,23 @@ async fn metrics_report_their_memory_limit() {
     let q = ("q", "{} | rate() by (trace:id) > 1000");
     let start = (START / 1_000_000_000).to_string();
     let parameters = [q, ("start", &start), ("end", "1700010000"), ("step", "1")];
-    let answer = json(&router, RANGE, &parameters).await;
-    assert!(answer["message"].as_str().unwrap().contains("memory limit"));
+    let answer = call(&router, RANGE, &parameters).await;
+    assert!(answer.status == 503 && answer.text().contains("memory limit"));
+}
+
+#[tokio::test]
+async fn an_attribute_with_many_values_does_not_make_a_comparison_fail() {
+    let step = |id: u64| {
+        let more = json!({"attributes": [{"key": "user", "value": {"intValue": id}}]});
+        ("shop", "step", 1, id, id - 1, 0, 1, more)
+    };
+    let router = router_of(Node::with([otlp(
+        1,
+        &Vec::from_iter((1..=2_001).map(step)),
+    )]));
+    let q = ("q", "{} | compare({ status = error })");
+    let answer = json(&router, INSTANT, &[q, MINUTE[0], MINUTE[1]]).await;
+    assert!(answer["message"].as_str().unwrap().contains("span.user"));
 }
 
 #[tokio::test]

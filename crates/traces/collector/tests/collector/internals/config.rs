@@ -52,10 +52,19 @@ fn limits_on_messages_give_way_to_what_was_configured() {
 }
 
 #[test]
+fn the_default_quiet_window_outlasts_a_batch_of_an_sdk_and_allows_a_shorter_deadline() {
+    assert!(Settings::default().assembly.quiet.as_secs() > 5);
+    let text = "[assembly]\ndeadline = \"3s\"\n[query]\nrefuse_partial = true";
+    toml::from_str::<Settings>(text).unwrap().check().unwrap();
+}
+
+#[test]
 fn values_that_do_not_fit_are_refused() {
     for text in [
         "[assembly]\nquiet = \"0s\"",
-        "[assembly]\ndeadline = \"1s\"",
+        "[assembly]\nquiet = \"2s\"\ndeadline = \"1s\"",
+        "[assembly]\ndeadline = \"0s\"",
+        "[query]\nrefuse_partial = false",
         "[assembly]\nmemory = \"8MiB\"",
         "[assembly]\nsealers = 1000000",
         "[intake]\nnesting = 200",

@@ -278,3 +278,17 @@ fn a_late_root_is_joined_to_the_children_of_a_large_trace() {
         assert!(calls.contains(&links[0].call_count), "{links:?}");
     }
 }
+
+#[test]
+fn only_a_collector_that_runs_alone_counts_its_stored_traces() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _entered = runtime.enter();
+    let mut node = Node::start(TempDir::new().unwrap(), "[]");
+    node.seal(1, &[Step::root(), Step::root().child(2)]);
+    let Node { pipeline, dir, .. } = node.restart();
+    assert_eq!(pipeline.service_graph.links(0, u64::MAX)[0].call_count, 1);
+    drop(pipeline);
+    let mut config: Settings = toml::from_str("[cluster]\npeer = \"127.0.0.1:7401\"").unwrap();
+    config.data.dir = dir.path().to_owned();
+    assert_eq!(pipeline_with(config).service_graph.links(0, u64::MAX), []);
+}

@@ -119,7 +119,9 @@ impl MetricsCache {
         let entry = state.queries.get_mut(query)?.get_mut(&place);
         let entry = entry.filter(|entry| entry.version == version)?;
         entry.used = now;
-        postcard::from_bytes(&entry.table).ok()
+        let (mut table, bounds): (Table, _) = postcard::from_bytes(&entry.table).ok()?;
+        table.set_bounds(bounds);
+        Some(table)
     }
 
     /// Keeps a table if there is room for it, and forgets any other version.
@@ -131,7 +133,7 @@ impl MetricsCache {
         table: &Table,
         now: Instant,
     ) {
-        let encoded = postcard::to_stdvec(table).ok();
+        let encoded = postcard::to_stdvec(&(table, table.bounds())).ok();
         let Some(table) = encoded.filter(|it| it.len() <= TABLE_BYTES_MAX) else {
             return;
         };

@@ -108,7 +108,7 @@ impl Group {
     }
 
     /// Estimates a quantile as Tempo does: it finds the bucket of the span at that rank, and interpolates exponentially.
-    /// An interval without spans gives 0.
+    /// Unlike Tempo's, the estimate lies within the values, and an interval without spans has none.
     fn quantile(&self, quantile: f64, interval: usize) -> f64 {
         let counts = (0..self.lanes.len()).map(|lane| (lane, self.count(lane, interval)));
         let counts = counts.filter(|(_, count)| *count > 0.0);
@@ -117,11 +117,13 @@ impl Group {
         let mut below = 0.0;
         for (lane, count) in counts {
             if below + count >= rank {
-                return bucket_end(lane) * ((rank - below) / count - 1.0).exp2();
+                let estimate = bucket_end(lane) * ((rank - below) / count - 1.0).exp2();
+                let bounds = self.bounds.get(interval);
+                return bounds.map_or(estimate, |bounds| bounds.limit(estimate));
             }
             below += count;
         }
-        0.0
+        f64::NAN
     }
 }
 

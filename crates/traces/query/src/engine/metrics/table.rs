@@ -26,6 +26,24 @@ pub(super) struct Group {
     pub(super) lanes: Vec<Vec<f64>>,
     /// The slowest span in each of some equal parts of the time range.
     pub(super) exemplars: Vec<Option<Observation>>,
+    /// For quantiles, the bounds in each interval. Empty if a node of release 0.9 has added to the group. That release
+    /// must be able to decode a table, so these are [encoded apart](Table::bounds).
+    #[serde(skip)]
+    pub(super) bounds: Vec<Bounds>,
+}
+
+/// The least and the greatest value, or NaN if there is none.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Bounds(f64, f64);
+
+impl Bounds {
+    fn include(&mut self, other: Bounds) {
+        *self = Bounds(self.0.min(other.0), self.1.max(other.1));
+    }
+
+    pub(super) fn limit(self, estimate: f64) -> f64 {
+        estimate.max(self.0).min(self.1)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +120,21 @@ impl Fold {
 }
 
 impl Table {
+    /// The bounds of each group; empty if no group has any.
+    pub(in crate::engine) fn bounds(&self) -> Vec<&[Bounds]> {
+        let all = self.groups.values().map(|group| &group.bounds[..]);
+        match all.clone().all(<[Bounds]>::is_empty) {
+            true => Vec::new(),
+            false => all.collect(),
+        }
+    }
+
+    pub(in crate::engine) fn set_bounds(&mut self, all: Vec<Vec<Bounds>>) {
+        for (group, bounds) in self.groups.values_mut().zip(all) {
+            group.bounds = bounds;
+        }
+    }
+
     pub(in crate::engine) fn merge(&mut self, other: Table) {
         for (key, more) in other.groups {
             match self.groups.entry(key) {
@@ -124,6 +157,10 @@ impl Group {
                 cells.for_each(|(cell, value)| fold.combine(cell, value));
             }
         }
+        self.bounds.truncate(other.bounds.len());
+        for (own, others) in self.bounds.iter_mut().zip(other.bounds) {
+            own.include(others);
+        }
         for (kept, offered) in self.exemplars.iter_mut().zip(other.exemplars) {
             if offered.is_some_and(|offered| offered.is_better_than(kept)) {
                 *kept = offered;
@@ -144,6 +181,7 @@ pub(super) struct Builder {
     bytes_left: usize,
     /// The memory that the quantiles of one group will need. Other results are no larger than their lanes.
     quantile_bytes: usize,
+    has_bounds: bool,
     /// Whether a span was left out for lack of memory.
     pub(super) is_full: bool,
 }
@@ -178,6 +216,7 @@ impl Builder {
                 Function::Quantiles(_, all) => all.len() * intervals.count * size_of::<f64>(),
                 _ => 0,
             },
+            has_bounds: matches!(function, Function::Quantiles(..)),
             is_full: false,
         }
     }
@@ -198,6 +237,7 @@ impl Builder {
             bytes_max: self.bytes_max,
             bytes_left: self.bytes_max,
             quantile_bytes: 0,
+            has_bounds: self.has_bounds,
             is_full: false,
         }
     }
@@ -216,6 +256,10 @@ impl Builder {
                 for (interval, value) in (first..).zip(cells) {
                     self.update(group, lane, interval, *value);
                 }
+            }
+            let bounds = self.groups[group].bounds.iter_mut().skip(first);
+            for (own, more) in bounds.zip(&more.bounds) {
+                own.include(*more);
             }
             for (interval, span) in (first..).zip(&more.exemplars) {
                 span.iter()
@@ -236,11 +280,14 @@ impl Builder {
         let exemplars = self.exemplar_of.last().map_or(0, |last| *last as usize + 1);
         let key_bytes: usize = key.iter().map(Label::size_bytes).sum();
         let exemplar_bytes = exemplars * size_of::<Option<Observation>>();
-        self.reserve(2 * size_of::<Group>() + key_bytes + exemplar_bytes + self.quantile_bytes)?;
+        let bounds = usize::from(self.has_bounds) * self.intervals.count;
+        let quantile_bytes = self.quantile_bytes + bounds * size_of::<Bounds>();
+        self.reserve(2 * size_of::<Group>() + key_bytes + exemplar_bytes + quantile_bytes)?;
         self.positions.insert(key.to_vec(), self.groups.len());
         self.groups.push(Group {
             lanes: Vec::new(),
             exemplars: vec![None; exemplars],
+            bounds: vec![Bounds(f64::NAN, f64::NAN); bounds],
         });
         Some(self.groups.len() - 1)
     }
@@ -257,7 +304,12 @@ impl Builder {
     pub(super) fn add(&mut self, group: usize, interval: usize, span: &Observation, weight: f64) {
         match self.fold {
             Fold::Count => self.update(group, 0, interval, weight),
-            Fold::Histogram => self.update(group, bucket(span.value), interval, weight),
+            Fold::Histogram => {
+                self.update(group, bucket(span.value), interval, weight);
+                if let Some(bounds) = self.groups[group].bounds.get_mut(interval) {
+                    bounds.include(Bounds(span.value, span.value));
+                }
+            }
             Fold::Min | Fold::Max => self.update(group, 0, interval, span.value),
             Fold::Sum => {
                 self.update(group, 0, interval, weight);

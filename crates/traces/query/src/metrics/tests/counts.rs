@@ -134,3 +134,16 @@ fn merged_snapshots_equal_one_collector_that_saw_everything() {
     assert_eq!(calls.links(0, 0), graph(&all).links(0, 0));
     assert_eq!(calls.report().nodes.len(), 4);
 }
+
+#[test]
+fn the_rate_of_a_cluster_is_the_sum_of_the_rates_of_its_nodes() {
+    let node = |spans: usize| metrics_of(&vec![client("a", json!({})); spans]).snapshot();
+    let over = std::time::Duration::from_secs;
+    let mut all = node(100).with_rates(over(100));
+    let restarted = json!(node(4).with_rates(over(2)));
+    all.merge(serde_json::from_value(restarted).unwrap());
+    assert_eq!(all.to_json()["operations"][0]["perSecond"], 3.0);
+    // A node of release 0.9 does not say for how long it has counted.
+    all.merge(node(1));
+    assert_eq!(all.to_json()["operations"][0]["perSecond"], Value::Null);
+}

@@ -259,6 +259,10 @@ fn a_graph_saved_by_release_0_2_joins_the_qualified_nodes() {
     graph.restore(serde_json::from_value(saved.clone()).unwrap());
     let mut again = json!(graph.saved());
     again["edges"][0].as_object_mut().unwrap().remove("nodes");
+    for side in ["durations", "served"] {
+        let histogram = again["edges"][0][side].as_object_mut().unwrap();
+        histogram.remove("bounds_ns");
+    }
     assert_eq!(again, saved);
     let call = scan(&[database("cart", "mysql", "carts", "db1")]);
     graph.observe(&call.spans().collect::<Vec<_>>(), 0);
