@@ -56,14 +56,13 @@ impl Examined {
     }
 }
 
-/// Runs the full analysis. Linked traces are loaded too, because the cause of a fault may be there.
+/// Runs the full analysis. The cause of a fault may be in one of the [linked traces](load_linked).
 pub(crate) fn examine(
     source: &dyn Source,
-    limits: &Limits,
     loaded: &Loaded,
     spans: &[Span<'_>],
+    (linked, mut of_links): (Vec<Loaded>, Vec<Problem>),
 ) -> Examined {
-    let (linked, mut of_links) = load_linked(source, limits, spans);
     let others: Vec<Vec<Span<'_>>> = linked.iter().map(Loaded::spans).collect();
     let all = std::iter::once(spans).chain(others.iter().map(Vec::as_slice));
     let graphs: Vec<_> = all.map(Graph::new).collect();
@@ -128,7 +127,7 @@ pub(crate) fn examine(
 }
 
 /// Loads the traces that the spans link to, and reports those that were left out.
-fn load_linked(
+pub(crate) fn load_linked(
     source: &dyn Source,
     limits: &Limits,
     spans: &[Span<'_>],

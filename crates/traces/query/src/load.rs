@@ -1,6 +1,7 @@
 //! Loads a whole trace: its sealed and its open spans.
 
 use std::collections::HashSet;
+use std::hash::Hash;
 
 use quorate_trace::TraceId;
 use quorate_trace::wire::{Batch, Span};
@@ -47,6 +48,13 @@ impl Loaded {
     /// When the first span that is not sealed arrived, in nanoseconds since 1970.
     pub(crate) fn received_ns(&self) -> u64 {
         now_ns().saturating_sub(self.age_ms.unwrap_or(0) * 1_000_000)
+    }
+
+    /// A value that changes when the trace does. Spans are only ever added, so their number and size stand for them.
+    pub(crate) fn state(&self) -> impl Hash {
+        let revision = self.summary.as_ref().map(|summary| summary.revision);
+        let spans = (self.batch.len(), self.size(), self.dropped_spans);
+        (revision, self.phase, spans, &self.warnings)
     }
 
     /// Bytes of its spans.

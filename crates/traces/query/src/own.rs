@@ -21,7 +21,7 @@ mod trace;
 use axum::Json;
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::http::header::{ACCEPT, CONTENT_TYPE, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -86,9 +86,17 @@ async fn search(State(asker): State<Asker>, parameters: Parameters) -> Result<Re
     Ok(found.await?)
 }
 
-async fn trace(State(asker): State<Asker>, Path(id): Path<String>) -> Result<Response, Failed> {
+async fn trace(
+    State(asker): State<Asker>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, Failed> {
     let id = trace_id(&id)?;
-    let answer = asker.ask(move |source, limits| trace::answer(source, limits, id));
+    let known = headers
+        .get(IF_NONE_MATCH)
+        .and_then(|tags| tags.to_str().ok());
+    let known = known.unwrap_or_default().to_owned();
+    let answer = asker.ask(move |source, limits| trace::answer(source, limits, id, &known));
     Ok(answer.await?)
 }
 

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_analysis::conventions::{self, Key, Known};
-use quorate_trace::wire::{Attributes, Event, Link, Span, SpanKind, StatusCode, Value};
+use quorate_trace::wire::{Attributes, Event, Link, Span, SpanKind, Value};
 use quorate_trace::{SpanId, TraceId};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
@@ -98,7 +98,8 @@ pub(crate) struct SpanView<'a> {
     /// The URL and the query of a failed span that has either.
     #[serde(skip_serializing_if = "Option::is_none")]
     request: Option<[Option<&'a str>; 2]>,
-    /// A number that failed spans share if they ask for the same and fail alike. The page folds such siblings.
+    /// Present if the span has failed, whatever its status. Spans share the number if they ask for the same and fail alike,
+    /// and the page folds such siblings.
     #[serde(skip_serializing_if = "Option::is_none")]
     attempt_group: Option<u32>,
     #[serde(serialize_with = "as_text")]
@@ -151,7 +152,7 @@ impl<'a> SpanView<'a> {
         attempt_group: Option<u32>,
     ) -> Self {
         let (name, version) = span.scope();
-        let failed = Some(span).filter(|span| span.status == StatusCode::Error);
+        let failed = attempt_group.map(|_| span);
         let failed_call = failed.filter(|span| span.kind == SpanKind::Client);
         let request = |known: Known<'a>| [Key::Url, Key::DatabaseQuery].map(|key| known.text(key));
         SpanView {

@@ -31,7 +31,7 @@ pub struct Query {
     pub verdict: Option<Verdict>,
     /// A fault of at least this severity.
     pub min_severity: Option<Severity>,
-    /// Whether a span has the status of an error.
+    /// Whether the trace has [errors](Summary::errors).
     pub has_error: Option<bool>,
     /// Maximum number of results, newest first; [`Query::LIMIT_MAX`] at most.
     pub limit: usize,

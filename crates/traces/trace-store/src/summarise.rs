@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use quorate_analysis::{Faults, Parent, SpanIndex, times};
-use quorate_trace::wire::{Span, StatusCode};
+use quorate_analysis::{Faults, Parent, SpanIndex, reports_error, times};
+use quorate_trace::wire::Span;
 use quorate_trace::{Completeness, TraceId};
 
 use crate::{Decision, FaultSummary, ServiceSummary, Summary};
@@ -43,6 +43,7 @@ impl Summary {
         let top = root.is_none().then(|| orphans.min_by_key(rank)).flatten();
         let distinct = || distinct().map(|(_, span)| span);
         let faults = found.faults.iter().take(Summary::FAULTS_MAX);
+        let (services, errors) = services(top, distinct());
         Summary {
             trace_id,
             revision: 0,
@@ -51,8 +52,8 @@ impl Summary {
             start_ns,
             duration_ns,
             spans: distinct().count() as u32,
-            errors: distinct().filter(|span| is_error(span)).count() as u32,
-            services: services(top, distinct()),
+            errors,
+            services,
             completeness,
             faults: faults
                 .map(|fault| FaultSummary {
@@ -76,22 +77,22 @@ impl Summary {
     }
 }
 
-fn is_error(span: &Span<'_>) -> bool {
-    span.status == StatusCode::Error
-}
-
 /// Services in the order of their first span, each with its distinct operations. The service and the operation of `top` come first.
+/// The number is that of all errors, including those of services beyond the limit.
 fn services<'s>(
     top: Option<&Span<'_>>,
     spans: impl Iterator<Item = &'s Span<'s>>,
-) -> Vec<ServiceSummary> {
+) -> (Vec<ServiceSummary>, u32) {
     let mut services = Vec::from_iter(top.map(|top| ServiceSummary {
         service: top.service.to_owned(),
         spans: 0,
         errors: 0,
         operations: vec![(top.name.to_owned(), top.kind)],
     }));
+    let mut errors = 0;
     for span in spans {
+        let is_error = reports_error(span);
+        errors += u32::from(is_error);
         let at = match services
             .iter()
             .position(|known| known.service == span.service)
@@ -110,7 +111,7 @@ fn services<'s>(
         };
         let service = &mut services[at];
         service.spans += 1;
-        service.errors += u32::from(is_error(span));
+        service.errors += u32::from(is_error);
         let operations = &mut service.operations;
         if operations.len() < Summary::OPERATIONS_MAX
             && !operations
@@ -120,5 +121,5 @@ fn services<'s>(
             operations.push((span.name.to_owned(), span.kind));
         }
     }
-    services
+    (services, errors)
 }

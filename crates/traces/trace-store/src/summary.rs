@@ -26,7 +26,7 @@ pub struct Summary {
     pub duration_ns: u64,
     /// Distinct spans.
     pub spans: u32,
-    /// Spans with an error status.
+    /// Spans with an error status, or with no status and `error = true`.
     pub errors: u32,
     /// One summary per service; at most [`Summary::SERVICES_MAX`] are stored. Without a root, the first operation of the
     /// first service is that of the topmost span.
@@ -63,7 +63,7 @@ pub struct ServiceSummary {
     pub service: String,
     /// Number of the service's spans.
     pub spans: u32,
-    /// Spans with an error status.
+    /// Spans with an error status, or with no status and `error = true`.
     pub errors: u32,
     /// Distinct span names with their kinds (serialised as OTLP numbers); at most [`Summary::OPERATIONS_MAX`] are
     /// stored.

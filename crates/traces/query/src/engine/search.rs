@@ -282,7 +282,10 @@ impl Search {
                 store.scan_traces(scan, &mut |candidate| {
                     candidates += 1;
                     let summary = candidate.summary();
-                    if finder.found.has_room_for(order(summary)) && self.accepts_summary(summary) {
+                    if finder.found.has_room_for(order(summary))
+                        && self.accepts_summary(summary)
+                        && may_select(&spans, summary.trace_id)
+                    {
                         if self.is_proven_by(summary) {
                             finder.insert(summary.clone(), Vec::new());
                         } else {
@@ -304,6 +307,21 @@ impl Search {
             node.report.warn(warning);
         }
         Ok(finder.found)
+    }
+}
+
+/// False if the query is a pattern for trace ids that this id fails, so that the spans need not be read. The web page
+/// looks up the beginning of an id in this way.
+fn may_select(spans: &Spans, id: TraceId) -> bool {
+    match spans {
+        Spans::Filter(Expr::Matches {
+            value,
+            pattern,
+            negated,
+        }) if matches!(**value, Expr::Field(Field::TraceId)) => {
+            pattern.is_match(&id.to_string()) != *negated
+        }
+        _ => true,
     }
 }
 

@@ -113,7 +113,7 @@ fn answer(
         memory: memory.clone(),
     };
     if let Some(id) = wanted {
-        return trace::answer(&source, limits, id);
+        return trace::answer(&source, limits, id, "");
     }
     let mut traces = Vec::from_iter(traces);
     traces.sort_by_cached_key(|(id, spans)| Reverse((times::extent(spans), *id)));

@@ -2,8 +2,11 @@
 
 use std::borrow::Cow;
 use std::collections::HashSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
-use axum::response::Response;
+use axum::http::StatusCode;
+use axum::http::header::ETAG;
+use axum::response::{IntoResponse, Response};
 use quorate_analysis::{
     Edge, Fault, Problem, ProblemKind, RootCause, Segment, ServiceSkew, Severity,
 };
@@ -14,8 +17,8 @@ use serde::Serialize;
 use super::as_json;
 use super::search::SummaryView;
 use crate::error::Error;
-use crate::examine::{Examined, examine};
-use crate::load::load;
+use crate::examine::{Examined, examine, load_linked};
+use crate::load::{Loaded, load};
 use crate::source::{Limits, Source};
 use crate::summary::of_open;
 use crate::view::SpanView;
@@ -51,11 +54,22 @@ struct MissingView<'a> {
     message: &'a str,
 }
 
-/// The JSON of a trace.
-pub(super) fn answer(source: &dyn Source, limits: &Limits, id: TraceId) -> Result<Response, Error> {
+/// The JSON of a trace. If `known` has the entity tag of its current state, the answer is 304 and nothing is analysed.
+pub(super) fn answer(
+    source: &dyn Source,
+    limits: &Limits,
+    id: TraceId,
+    known: &str,
+) -> Result<Response, Error> {
     let loaded = load(source, limits, id)?;
     let spans = loaded.spans();
-    let found = examine(source, limits, &loaded, &spans);
+    let linked = load_linked(source, limits, &spans);
+    let tag = entity_tag(&loaded, &linked.0);
+    let headers = [(ETAG, format!("W/{tag}"))];
+    if known.contains(&tag) {
+        return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+    }
+    let found = examine(source, &loaded, &spans, linked);
     let summary = match &loaded.summary {
         Some(summary) => Cow::Borrowed(summary),
         None => Cow::Owned(of_open(source, id, &spans, loaded.received_ns())),
@@ -95,7 +109,18 @@ pub(super) fn answer(source: &dyn Source, limits: &Limits, id: TraceId) -> Resul
         warnings: &gaps,
     };
     let json = serde_json::to_string(&view)?;
-    Ok(warnings::http(as_json(json), &gaps))
+    Ok(warnings::http((headers, as_json(json)), &gaps))
+}
+
+/// The tag is weak, because the age of an open trace and the latency history change without it.
+fn entity_tag(loaded: &Loaded, linked: &[Loaded]) -> String {
+    // The keys of this hasher are fixed, so the nodes of a cluster agree.
+    let mut hasher = DefaultHasher::new();
+    env!("CARGO_PKG_VERSION").hash(&mut hasher);
+    for trace in std::iter::once(loaded).chain(linked) {
+        trace.state().hash(&mut hasher);
+    }
+    format!("\"{:016x}\"", hasher.finish())
 }
 
 fn span_views<'a>(spans: &[Span<'a>], found: &Examined) -> Vec<SpanView<'a>> {

@@ -1,9 +1,10 @@
 //! Quorate's own interface: what the web page reads.
 
-use axum::http::StatusCode;
+use axum::body::Body;
+use axum::http::{Request, StatusCode};
 use serde_json::{Value, json};
 
-use crate::double::{CHECKOUT, GAP, OPEN, START, get};
+use crate::double::{CHECKOUT, Double, GAP, OPEN, START, ask, get};
 
 async fn asked(path: &str) -> Value {
     let answer = get(&format!("/api/quorate/{path}")).await;
@@ -272,4 +273,36 @@ async fn errors_have_a_code_and_a_message() {
         let expected = json!({"error": {"code": code, "message": message}});
         assert_eq!(answer.json(), expected);
     }
+}
+
+#[tokio::test]
+async fn a_trace_is_sent_again_only_if_it_or_a_linked_one_has_changed() {
+    let path = format!("/api/quorate/traces/{CHECKOUT:x}");
+    let tag = get(&path).await.headers["etag"].clone();
+    let status = async |double: Double| {
+        let request = Request::get(&path).header("if-none-match", &tag);
+        let answer = ask(double, request.body(Body::empty()).unwrap()).await;
+        answer.status
+    };
+    assert_eq!(status(Double::new()).await, StatusCode::NOT_MODIFIED);
+    let late = [("shop", "late", 1, 77, 1, 5, 6, json!({}))];
+    for changed in [CHECKOUT, GAP] {
+        let double = Double::new().with_open(changed, &late);
+        assert_eq!(status(double).await, StatusCode::OK, "{changed:x}");
+    }
+}
+
+#[tokio::test]
+async fn a_search_for_a_part_of_an_id_reads_no_other_trace() {
+    let double = Double::new().that_cannot_read(0x70);
+    let query = form_urlencoded::byte_serialize(br#"{ trace:id =~ "0*c0ff.*" }"#);
+    let request = Request::get(format!(
+        "/api/quorate/search?q={}",
+        String::from_iter(query)
+    ));
+    let found = ask(double, request.body(Body::empty()).unwrap())
+        .await
+        .json();
+    assert_eq!(found["complete"], true, "{found}");
+    assert_eq!(found["traces"][0]["traceId"], format!("{CHECKOUT:032x}"));
 }
