@@ -61,13 +61,20 @@ export async function layouts() {
 
 /** Numbers as people read them, tags as they are typed, and the order of vector clocks. */
 export async function texts() {
-  const { duration, tag, ticks, nanos } = await import("./format.js");
+  const { duration, tag, tickLabels, ticks, nanos, traceId } = await import("./format.js");
   const { parseTags } = await import("./search.js");
   const { precedes } = await import("./causal.js");
   const same = (a, b) => JSON.stringify(a) === JSON.stringify(b);
   const durations = [0, 999, 1500, 12_345_678, 999_999_999, 61e9, 3600e9, 90061e9].map(duration);
   if (!same(durations, ["0", "999 ns", "1.5 µs", "12.3 ms", "1 s", "1 min 1 s", "1 h", "1 d 1 h"])) return durations.join(", ");
   if (!same(ticks(0, 100, 5), [0, 20, 40, 60, 80, 100]) || ticks(5, 5, 3).length !== 1) return "ticks";
+  for (const [places, expected] of [[[0, 5e8, 1e9], "0,500 ms,1 s"], [[7.205e9, 7.21e9], "7.205 s,7.210 s"], [[60e9, 60.5e9], "1 min 0.0 s,1 min 0.5 s"],
+    [[3600e9, 3620e9], "1 h 0 s,1 h 20 s"], [[1000, 1500], "1 µs,1.5 µs"], [[10, 10.5], "10.0 ns,10.5 ns"]]) {
+    if (tickLabels(places).join() !== expected) return tickLabels(places).join();
+  }
+  const id = "4bf92f3577b34da6a3ce929d0e0e4736";
+  const pasted = [` 0X${id.toUpperCase()} `, `"${id}"`, `00-${id}-00f067aa0ba902b7-01`, "4bf92f35-77b3-4da6-a3ce-929d0e0e4736"].find((text) => traceId(text) !== id);
+  if (pasted || traceId("4bf92f35…") !== "4bf92f35" || traceId("0x") || traceId(`${id}0`)) return `the id ${pasted}`;
   if (nanos("not a number") !== 0n || nanos("1795306601149000001") !== 1795306601149000001n) return "nanoseconds";
   if (!same(parseTags("a=1 b.c=\"x y\" d= junk"), ["a=1", "b.c=x y", "d="])) return JSON.stringify(parseTags("a=1 b.c=\"x y\" d= junk"));
   if (!same(parseTags(tag("a b", 'say "x" \\')), ['a b=say "x" \\'])) return "a tag with quotes";
@@ -102,6 +109,9 @@ export async function folds() {
   const attempt = (spanId, attemptGroup) => call(spanId, { attemptGroup });
   if (rows([attempt("a", 0), attempt("b", 2), attempt("c", 0)]) !== "rab") return "the rows do not follow the server's groups";
   if (rows([call("a"), call("b"), call("c")], ["c", "b"]) !== "rbc") return "a root cause is folded";
+  const uncertain = buildTrace({ spans: [{ spanId: "r" }, call("a"), call("b")], rootCauses: [{ spanId: "a", alternatives: ["b"] }] });
+  if (ids(visibleRows(uncertain.nodes, new Set())) !== "rab") return "an alternative cause is folded";
+  if (rows([call("a"), call("b"), { spanId: "c", parentId: "b", service: "s" }]) !== "rabc") return "different work is folded";
   const { nodes, byId } = build([call("a"), call("b"), { spanId: "c", parentId: "b" }, { spanId: "d", parentId: "r" }]);
   const marked = (hit, unfolded) => ids(foundRows(nodes, new Set([byId.get(hit)]), new Set(unfolded)));
   if (marked("b") + marked("c") + marked("d") + marked("c", ["a"]) !== "aadc") return "a search hit marks the wrong row";

@@ -15,12 +15,13 @@ import { join } from "node:path";
 import { chromium } from "playwright-core";
 
 import { alignments, folds, layouts, texts, trees } from "./modules.mjs";
-import { imported, makeTraces, post, send, unfinished } from "./traces.mjs";
+import { awkward, growing, imported, makeTraces, post, send, unfinished } from "./traces.mjs";
 
 const SEALED_WITHIN_MS = 120_000;
 const [base, pictures, otlp] = arguments_();
 const { run, traces } = makeTraces();
 const old = imported(run);
+const late = growing(run, otlp, old.id.slice(0, 8));
 const walks = [];
 const walk = (name, steps, options = {}) => walks.push({ name, steps, options });
 const at = (trace, rest = "") => `#/trace/${trace.id}${rest}`;
@@ -416,7 +417,7 @@ walk("a trace that is not there", async (page) => {
   await page.goto(`${base}/`);
   await page.locator("#goto-id").fill("abc");
   await page.keyboard.press("Enter");
-  await seen(page, "#view", "No such trace", "00000000000000000000000000000abc");
+  await seen(page, "#view", "No such trace", "abc");
 }, { refused: true });
 
 for (const compute of [trees, layouts, texts, alignments, folds]) {
@@ -445,7 +446,142 @@ for (const [name, hash] of [["search", `#/search?tags=test.run%3D${run}`], ["tra
   }, { picture: `dark-${name}`, scheme: "dark" });
 }
 
+walk("a span that arrives after the seal is shown", async (page) => {
+  await open(page, at(late));
+  await seen(page, ".verdict", "never arrived");
+  await late.arrive("finish", 8900, { spanId: late.missing });
+  await seen(page, ".figures", "63spans");
+  await askUntil(page, ".verdict", "Complete: 63 spans");
+  await late.arrive("audit", 9400);
+  await askUntil(page, ".figures", "64spans");
+}, { picture: "late-span" });
+
+walk("an update keeps the focus, the position and the open sections", async (page) => {
+  const trace = growing(run, otlp);
+  await send(trace, otlp);
+  await open(page, at(trace, `?span=${trace.steps[0].spanId}`));
+  await page.locator(".detail summary", { hasText: "Resource" }).click();
+  await page.locator(".scroller").evaluate((element) => { element.scrollTop = 600; });
+  const place = async () => (await page.locator(".row", { hasText: "item 40" }).boundingBox()).y;
+  const before = await place();
+  await page.getByLabel("Find spans").pressSequentially("ear");
+  await trace.arrive("early", -50, { error: "refused" });
+  await askUntil(page, ".figures", "63spans");
+  await page.keyboard.type("ly");
+  assert.equal(await page.getByLabel("Find spans").inputValue(), "early");
+  await seen(page, ".hits", "1 span");
+  assert.ok(Math.abs((await place()) - before) < 2, "the rows that were in view have moved");
+  await seen(page, ".detail details[open]:has-text('Resource')", "host.name");
+
+  await page.getByRole("tab", { name: "Statistics" }).click();
+  await page.getByRole("button", { name: "Longest" }).click();
+  await trace.arrive("later", 9500);
+  await askUntil(page, ".statistics", "later");
+  await seen(page, "[aria-sort=descending] :focus", "Longest");
+
+  await page.getByRole("tab", { name: "Causal graph" }).click();
+  await page.getByRole("button", { name: "Closer" }).click();
+  const view = () => page.locator(".graph-svg > g").getAttribute("transform");
+  const zoomed = await view();
+  await trace.arrive("last", 9600);
+  await askUntil(page, ".graph", "last");
+  assert.equal(await view(), zoomed);
+});
+
+walk("an unchanged trace is not sent again, and a hidden page asks nothing", async (page) => {
+  await page.clock.install();
+  await open(page, at(traces.healthy));
+  const answered = page.waitForResponse(/quorate\/traces/);
+  await page.locator("#goto-id").fill(traces.healthy.id);
+  await page.keyboard.press("Enter");
+  assert.equal((await answered).status(), 304);
+  await page.evaluate(() => {
+    Object.defineProperty(document, "hidden", { value: true });
+    document.dispatchEvent(new Event("visibilitychange"));
+    window.fetch = () => { window.asked = true; };
+  });
+  await page.clock.fastForward("10:00");
+  assert.equal(await page.evaluate(() => window.asked), undefined);
+});
+
+walk("a collector that stops answering is reported until it is back", async (page) => {
+  await open(page, at(traces.healthy));
+  await page.route("**/api/**", (route) => route.abort());
+  await askUntil(page, ".trace", "The collector does not answer");
+  assert.equal(await page.locator(".row").count(), traces.healthy.size);
+  await page.unrouteAll();
+  await page.getByRole("button", { name: "Try now" }).click();
+  await page.getByRole("alert").waitFor({ state: "detached" });
+}, { refused: true });
+
+walk("an id is accepted in the forms in which it is copied", async (page) => {
+  const { id, root } = traces.healthy;
+  for (const text of [`0x${id}`, `traceparent: 00-${id}-${root.spanId}-01`, id.slice(0, 8)]) {
+    await page.goto(`${base}/#/files`);
+    await page.locator("#goto-id").fill(text);
+    await page.keyboard.press("Enter");
+    await seen(page, ".trace-id", id);
+  }
+  assert.equal(new URL(page.url()).hash, at(traces.healthy));
+  await page.goto(`${base}/#/trace/${late.id.slice(0, 8)}`);
+  await seen(page, "#view", "Choose a trace");
+  assert.equal(await page.locator(".result").count(), 2);
+}, { refused: true });
+
+walk("the labels of a zoomed time axis differ", async (page) => {
+  await open(page, at(late));
+  await page.locator(".scroller").evaluate((element) => {
+    const { left, width } = document.querySelector(".ruler").getBoundingClientRect();
+    for (let turn = 0; turn < 28; turn += 1) element.dispatchEvent(new WheelEvent("wheel", { ctrlKey: true, deltaY: -1, clientX: left + width * 0.72 }));
+  });
+  const labels = await page.locator(".ruler span").allTextContents();
+  assert.ok(labels.length > 2 && new Set(labels).size === labels.length, labels.join());
+}, { picture: "zoomed" });
+
+const odd = awkward(run);
+
+walk("backticks in a finding stay", async (page) => {
+  await send(odd, otlp);
+  await open(page, at(odd, "?tab=findings"));
+  await seen(page, ".card:has(.finding)", "SELECT `id` FROM `orders`");
+}, { picture: "backticks" });
+
+walk("different items are not attempts", async (page) => {
+  await open(page, at(odd));
+  assert.equal(await page.locator(".row", { hasText: "process item" }).count(), 4);
+});
+
+walk("spans with error = true count as errors", async (page) => {
+  await open(page, at(odd));
+  await seen(page, ".figures", "6errors");
+  assert.equal((await (await fetch(`${base}/api/quorate/traces/${odd.id}`)).json()).summary.errors, 6);
+});
+
+walk("the legend shows every service", async (page) => {
+  await open(page, at(odd));
+  const frame = await page.locator(".legend").boundingBox();
+  const boxes = await page.locator(".legend .chip").evaluateAll((chips) => chips.map((chip) => chip.getBoundingClientRect().toJSON()));
+  assert.equal(boxes.filter((box) => box.right <= frame.x + frame.width && box.bottom <= frame.y + frame.height).length, 11);
+}, { picture: "legend", viewport: { width: 1280, height: 800 } });
+
+walk("the link to an operation whose name ends in a space finds it", async (page) => {
+  await open(page, at(odd));
+  await askUntil(page, ".verdict", "Complete");
+  await page.goto(`${base}/#/services`);
+  await page.locator(".metrics tr", { hasText: `${run}-long` }).getByRole("link").click();
+  await seen(page, ".results", "1 trace");
+  await page.getByLabel("Order").selectOption("longest");
+  await page.waitForFunction(() => location.hash.includes("operation=sync+&"));
+}, { picture: "padded-name" });
+
 // ---- how
+
+// Waits for a text. The page asks at once when it becomes visible, which saves the wait for its timer.
+async function askUntil(page, selector, text) {
+  const asking = await page.evaluate(() => setInterval(() => document.dispatchEvent(new Event("visibilitychange")), 150));
+  await seen(page, selector, text);
+  await page.evaluate((timer) => clearInterval(timer), asking);
+}
 
 async function open(page, hash) {
   await page.goto(`${base}/${hash}`);
@@ -480,7 +616,7 @@ async function seen(page, selector, ...texts) {
 
 async function sealed() {
   const until = Date.now() + SEALED_WITHIN_MS;
-  for (const trace of [old, ...Object.values(traces)]) {
+  for (const trace of [old, late, ...Object.values(traces)]) {
     for (;;) {
       const response = await fetch(`${base}/api/quorate/traces/${trace.id}`);
       const json = response.ok ? await response.json() : {};
@@ -517,7 +653,7 @@ async function attempt(browser, { name, steps, options }) {
 }
 
 mkdirSync(pictures, { recursive: true });
-for (const trace of [old, ...Object.values(traces)]) await send(trace, otlp);
+for (const trace of [old, late, ...Object.values(traces)]) await send(trace, otlp);
 await sealed();
 const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",

@@ -18,9 +18,9 @@ class Trace {
     this.size = 0;
   }
 
-  /** Adds a span; `more`: `attributes`, `error`, `events`, `links`, `shiftMs` (the host's clock), `clock`. */
+  /** Adds a span; `more`: `attributes`, `error`, `events`, `links`, `shiftMs` (the host's clock), `clock`, `spanId`. */
   span(parent, service, name, kind, from, to, more = {}) {
-    const spanId = hex(8);
+    const spanId = more.spanId ?? hex(8);
     const at = (ms) => String(this.start + BigInt(Math.round((ms + (more.shiftMs ?? 0)) * 1e6)));
     const clock = Object.entries(more.clock ?? {}).map(([process, ticks]) => [`vc.${process}`, ticks]);
     const span = {
@@ -147,6 +147,36 @@ export function unfinished(run) {
   trace.span(root, "worker", "work", "internal", 5, 800);
   const [last, first] = [...trace.requests()];
   return Object.assign(trace, { first, last });
+}
+
+/** A trace of 60 steps that lacks the parent of one span. Its id begins with `prefix`, and `arrive` sends a further span. */
+export function growing(run, otlp, prefix = "") {
+  const trace = new Trace(`${run}-growing`, 20_000);
+  trace.id = prefix + trace.id.slice(prefix.length);
+  trace.root = trace.span(null, "batch", "import", "internal", 0, 10_000);
+  trace.steps = Array.from({ length: 60 }, (_, at) => trace.span(trace.root, "batch", `item ${at}`, "internal", 100 + at * 100, 190 + at * 100));
+  trace.missing = hex(8);
+  trace.span(trace.missing, "batch", "flush", "internal", 9000, 9100);
+  trace.arrive = async (name, from, more) => {
+    trace.services.clear();
+    trace.span(trace.root, "batch", name, "internal", from, from + 500, more);
+    await send(trace, otlp);
+  };
+  return trace;
+}
+
+/** Ordinary data that is easy to show wrongly: backticks, long and padded names, items that fail alike, and `error = true`. */
+export function awkward(run) {
+  const trace = new Trace(`${run}-awkward`, 3000);
+  const flag = { error: true };
+  const root = trace.span(null, `${run}-${"long-".repeat(58)}`, "sync ", "server", 0, 100, { attributes: flag });
+  for (let at = 0; at < 4; at += 1) {
+    const item = trace.span(root, "items", "process item", "internal", 1 + at * 10, 9 + at * 10, { error: "invalid", attributes: { "item.id": at } });
+    trace.span(item, "items", `check ${at}`, "internal", 2 + at * 10, 8 + at * 10);
+  }
+  for (let at = 0; at < 8; at += 1) trace.span(root, `inventory-service-${at}`, "ping", "internal", 50 + at, 51 + at);
+  trace.span(root, "orders", "SELECT `id` FROM `orders`", "client", 60, 99, { attributes: flag });
+  return trace;
 }
 
 /** A trace of last year in which a gateway calls 29 services, in chains of five. */

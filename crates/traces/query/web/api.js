@@ -1,5 +1,7 @@
 // What the page asks the collector. Paths are relative, so that it works below a reverse proxy's prefix.
 
+import { short } from "./format.js";
+
 const OWN = "api/quorate";
 
 /** A request that failed, in words for a person. */
@@ -16,14 +18,15 @@ export const get = (path, params, signal) => request(path, params, { signal });
 
 async function request(path, params, options) {
   const query = params ? `?${new URLSearchParams(params)}` : "";
-  let response;
+  let response, text;
   try {
-    response = await fetch(path + query, { ...options, headers: { accept: "application/json" } });
+    response = await fetch(path + query, { ...options, headers: { accept: "application/json", ...options.headers } });
+    text = await response.text();
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    throw new ApiError(0, "Is it running? The page tries again when you ask it to.");
+    throw new ApiError(0, "Is it running?");
   }
-  const text = await response.text();
+  if (response.status === 304) return null;
   let body;
   try {
     body = JSON.parse(text);
@@ -37,6 +40,7 @@ async function request(path, params, options) {
   if (body === undefined) throw new ApiError(response.status, "Its answer is not JSON.");
   const warning = response.headers.get("quorate-warning");
   if (warning && !body.message) body.warnings ??= [warning];
+  if (response.headers.has("etag")) body.version = response.headers.get("etag");
   return body;
 }
 
@@ -44,7 +48,7 @@ async function request(path, params, options) {
 export const search = (params, signal) => get(`${OWN}/search`, params, signal);
 
 /** The series of a TraceQL metrics query. */
-export const series = (params, signal) => get("tempo/api/metrics/query_range", params, signal);
+export const series = (params, signal) => get("tempo/api/metrics/query_range", { ...params, allowPartial: true }, signal);
 
 const FILE_BYTES_MAX = 32 << 20;
 let opened = [];
@@ -66,10 +70,33 @@ export function closeFile(entry) {
   opened = opened.filter((other) => other !== entry);
 }
 
-/** Everything about one trace. An open file that has the trace takes precedence over the store. */
-export async function trace(id, signal) {
+const CANDIDATES_MAX = 20;
+
+/** Whether digits may be the beginning of an id, as lists show it. A whole id has 16 or 32. */
+export const isPrefix = (digits) => /^[0-9a-f]{8,15}$/.test(digits);
+
+/**
+ * Everything about the trace whose id is `digits` or begins with them; null if its `version` is still the given one.
+ * If it is not certain which trace is meant, the error has `candidates`, the answer to a search.
+ */
+export async function trace(digits, signal, version) {
+  try {
+    return await traceById(digits.padStart(32, "0"), signal, version);
+  } catch (error) {
+    if (error.status !== 404 || !isPrefix(digits)) throw error;
+    const inFiles = opened.flatMap(({ found }) => found.traces).find((one) => short(one.traceId) === digits);
+    if (inFiles) return traceById(inFiles.traceId, signal);
+    const found = await search({ q: `{ trace:id =~ "(0{8})*${digits}.*" }`, limit: CANDIDATES_MAX }, signal);
+    if (found.complete && found.traces.length === 0) throw error;
+    if (found.complete && found.traces.length === 1) return traceById(found.traces[0].traceId, signal);
+    throw Object.assign(new Error(`More than one id may begin with ${digits}.`), { candidates: found });
+  }
+}
+
+// An open file that has the trace takes precedence over the store.
+async function traceById(id, signal, version) {
   const entry = opened.find(({ found }) => found.traces.some((one) => one.traceId === id));
-  if (!entry) return get(`${OWN}/traces/${encodeURIComponent(id)}`, undefined, signal);
+  if (!entry) return request(`${OWN}/traces/${encodeURIComponent(id)}`, undefined, { signal, headers: version && { "if-none-match": version } });
   const json = await upload(entry.file, { trace: id }, signal);
   const summary = entry.found.traces.find((one) => one.traceId === id);
   return { ...json, summary, fileName: entry.file.name, warnings: [...(json.warnings ?? []), ...entry.found.warnings] };

@@ -60,11 +60,12 @@ function openById(event) {
   const input = document.getElementById("goto-id");
   const id = traceId(input.value);
   if (!id) {
-    toast("A trace id is up to 32 hexadecimal digits");
+    toast("Enter a trace id of up to 32 hexadecimal digits, or a traceparent");
     return;
   }
   input.value = "";
-  location.hash = `#/trace/${id}`;
+  if (location.hash === `#/trace/${id}`) show();
+  else location.hash = `#/trace/${id}`;
 }
 
 function shortcuts(event) {

@@ -5,6 +5,7 @@
 import { coloured, empty, h } from "./dom.js";
 import { count, digits, duration, plural, short } from "./format.js";
 import { Graph } from "./graph.js";
+import { update } from "./update.js";
 
 const READABLE = 400; // Nodes that can be told apart in one picture.
 const SPANS_FIRST = 150;
@@ -13,11 +14,10 @@ const MODES = [["spans", "Spans"], ["paths", "Call paths"], ["services", "Servic
 /** The graph of `trace`; `chosen(node)` is called with the span that somebody picks, or null. */
 export class CausalGraph {
   constructor(trace, state, chosen) {
-    Object.assign(this, { trace, state, chosen });
-    this.sizes = Object.fromEntries(MODES.map(([mode]) => [mode, new Set(keysOf(trace, mode).values()).size]));
-    this.mode = this.sizes.spans <= SPANS_FIRST ? "spans" : this.sizes.paths <= READABLE ? "paths" : "services";
+    Object.assign(this, { state, chosen });
+    this.take(trace);
     this.element = h("div", { class: "causal" });
-    this.tools = h("div", { class: "tools-inner" });
+    this.tools = h("div", { class: "tool-row causal-tools" });
     this.said = h("span", { class: "relation", "aria-live": "polite" });
   }
 
@@ -25,7 +25,32 @@ export class CausalGraph {
     this.graph?.close();
   }
 
+  take(trace) {
+    this.trace = trace;
+    this.sizes = Object.fromEntries(MODES.map(([mode]) => [mode, new Set(keysOf(trace, mode).values()).size]));
+    if (this.sizes[this.mode] <= READABLE) return;
+    this.mode = this.sizes.spans <= SPANS_FIRST ? "spans" : this.sizes.paths <= READABLE ? "paths" : "services";
+  }
+
+  /** Changes to a later state of the trace, and keeps the zoom, the marked node and the focus. */
+  advance(trace) {
+    const { graph: old, mode, marked } = this;
+    const focused = document.activeElement;
+    const tool = [...this.element.querySelectorAll("button")].indexOf(focused);
+    this.take(trace);
+    this.show();
+    if (!old?.shown || mode !== this.mode) return;
+    const successor = (key) => {
+      const span = trace.byId.get(old.nodes.find((node) => node.key === key)?.spans?.[0].key);
+      return this.graph.nodes.find((node) => node.spans?.includes(span))?.key;
+    };
+    if (successor(marked)) this.mark(successor(marked));
+    Object.assign(this.graph, { x: old.x, y: old.y, scale: old.scale }).apply();
+    (this.element.querySelectorAll("button")[tool] ?? this.graph.elements.get(successor(focused.dataset.key)))?.focus({ preventScroll: true });
+  }
+
   show() {
+    this.marked = null;
     this.graph?.close();
     this.drawTools();
     const { nodes, edges } = collapse(this.trace, this.mode);
@@ -44,7 +69,7 @@ export class CausalGraph {
 
   drawTools() {
     const sizes = this.sizes;
-    this.tools.replaceChildren(h("div", { class: "tool-row" },
+    update(this.tools,
       h("div", { class: "segmented", role: "group", "aria-label": "What a node is" }, MODES.map(([mode, label]) =>
         h("button", { type: "button", "aria-pressed": String(mode === this.mode), disabled: sizes[mode] > READABLE,
           title: sizes[mode] > READABLE ? `${count(sizes[mode])} nodes are too many to be told apart` : `${plural(sizes[mode], "node")}`,
@@ -54,7 +79,7 @@ export class CausalGraph {
           } } }, label))),
       h("ul", { class: "key" }, [["parent", "parent"], ["link", "link"], ["follows-from", "follows from"]].map(([kind, label]) =>
         h("li", {}, h("i", { class: `sample ${kind}` }), label))),
-      this.said));
+      this.said);
   }
 
   select(key, node) {
@@ -65,6 +90,7 @@ export class CausalGraph {
   }
 
   mark(key) {
+    this.marked = key;
     if (key === null || key === undefined) {
       this.graph.mark(null);
       this.said.textContent = "";

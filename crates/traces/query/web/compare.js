@@ -37,10 +37,11 @@ const naming = (id) => (error) => {
 };
 
 function chooser(ids) {
-  const field = (name, value) => h("label", {}, `Trace ${name}`, h("input", { name, value, required: true, pattern: "\\s*[0-9a-fA-F\\-]{1,36}\\s*", placeholder: "trace id", spellcheck: "false", class: "mono" }));
+  const field = (name, value) => h("label", {}, `Trace ${name}`, h("input", { name, value, required: true, placeholder: "trace id", spellcheck: "false", class: "mono",
+    on: { input: ({ target }) => target.setCustomValidity(traceId(target.value) ? "" : "This is not a trace id.") } }));
   return h("form", { class: "chooser", on: { submit: (event) => {
     event.preventDefault();
-    location.hash = `#/compare/${[...new FormData(event.target).values()].map((id) => id.trim()).join("...")}`;
+    location.hash = `#/compare/${[...new FormData(event.target).values()].map(traceId).join("...")}`;
   } } }, h("h1", {}, "Compare two traces"),
   h("p", { class: "faint" }, "Enter their ids, or tick two traces in the results of a ", h("a", { href: "#/search" }, "search"), "."),
   field("A", ids[0]), field("B", ids[1]), h("button", { type: "submit", class: "primary" }, "Compare"));

@@ -3,19 +3,19 @@
 
 import { button, coloured, copyButton, h, sentence, severityBadge } from "./dom.js";
 import { count, duration, moment, nanos, offset, short, tag } from "./format.js";
-import { ownTime } from "./model.js";
+import { causeName, ownTime } from "./model.js";
 import { pairs } from "./value.js";
 
 const LISTED_MAX = 200; // Events, links and children of one span.
 
 /** The panel for a node; `actions`: `close()`, `reveal(node)`. */
 export function detail(trace, node, actions) {
-  return h("aside", { class: "detail", "aria-label": "Span", css: coloured(node.service) },
+  return h("aside", { class: "detail", "aria-label": "Span", "data-frame": `${node.key} ${node.service}`, css: coloured(node.service) },
     h("header", {},
       h("div", { class: "detail-title" }, h("i", { class: "stripe" }),
         h("div", {}, h("small", {}, node.service), h("h2", {}, node.ghost ? "Missing span" : node.name))),
       button("✕", actions.close, { class: "ghost icon", title: "Close (Esc)", "aria-label": "Close" })),
-    h("div", { class: "detail-body" }, node.ghost ? ghostBody(trace, node, actions) : spanBody(trace, node, actions)));
+    h("div", { class: "detail-body", "data-frame": "body" }, node.ghost ? ghostBody(trace, node, actions) : spanBody(trace, node, actions)));
 }
 
 function ghostBody(trace, node, actions) {
@@ -38,7 +38,7 @@ function spanBody(trace, node, actions) {
       ["Duration", [duration(took), took > 0 && node.children.length > 0 && h("small", {}, ` of it ${duration(own)} its own`)]],
       ["Starts", node.adjusted[0] > 0 ? `${duration(node.adjusted[0])} into the trace` : "with the trace"],
       ["Kind", node.kind || "unspecified"],
-      ["Status", span.status ?? "unset"],
+      ["Status", `${span.status ?? "unset"}${node.error && span.status !== "error" ? ", but it failed" : ""}`],
       ["Critical path", node.segments.length > 0 ? duration(node.segments.reduce((sum, [from, to]) => sum + to - from, 0)) : node.critical ? "on it" : "not on it"],
       ["Span id", id(node.id, "span id")],
       ["Parent", node.parent ? spanLink(node.parent, actions) : node.parentId ? id(node.parentId, "parent's id") : "none: a root"],
@@ -56,7 +56,7 @@ function spanBody(trace, node, actions) {
 function findings(trace, node) {
   const items = [];
   const cause = node.causeRank > 0 ? trace.rootCauses[node.causeRank - 1] : undefined;
-  if (cause) items.push(h("li", {}, h("span", { class: "badge cause" }, `root cause #${node.causeRank}`), " ", sentence((cause.reasons ?? []).join(" "))));
+  if (cause) items.push(h("li", {}, h("span", { class: "badge cause" }, `${causeName(cause)} #${node.causeRank}`), " ", sentence((cause.reasons ?? []).join(" "))));
   for (const fault of node.faults) items.push(h("li", {}, severityBadge(fault.severity), " ", sentence(fault.message)));
   for (const problem of node.problems) items.push(h("li", {}, severityBadge(problem.severity), " ", sentence(problem.message)));
   return items.length > 0 && h("ul", { class: "plain findings" }, items);
@@ -110,7 +110,7 @@ function section(title, number, content, open = true) {
 }
 
 function facts(rows) {
-  return h("dl", { class: "facts" }, rows.map(([key, value]) => [h("dt", {}, key), h("dd", {}, value)]));
+  return h("dl", { class: "facts", "data-frame": "facts" }, rows.map(([key, value]) => [h("dt", {}, key), h("dd", {}, value)]));
 }
 
 function id(value, what) {

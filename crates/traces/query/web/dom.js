@@ -24,9 +24,9 @@ export function h(tag, props, ...children) {
   return fill(document.createElement(tag), props, children);
 }
 
-/** A sentence of the analysis, in which names stand between backticks. */
+/** A sentence of the analysis. Its backticks are not markup, because the names and messages that it quotes have them too. */
 export function sentence(text) {
-  return h("bdi", {}, String(text ?? "").split("`").map((part, at) => (at % 2 ? h("code", {}, part) : part)));
+  return h("bdi", {}, text);
 }
 
 /** An SVG element. */

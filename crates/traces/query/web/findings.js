@@ -3,7 +3,7 @@
 import * as api from "./api.js";
 import { button, copyButton, empty, h, sentence, serviceChip, severityBadge, tone, topSpan, verdictMark, weight } from "./dom.js";
 import { ago, count, digits, duration, moment, plural, short } from "./format.js";
-import { byService } from "./model.js";
+import { byService, causeName } from "./model.js";
 
 const FIRST = 20; // Of a list of findings, until all are asked for.
 
@@ -16,8 +16,10 @@ export function headline(trace) {
   const errors = nodes.filter((node) => node.error).length;
   const services = byService(trace).length;
   const links = api.links(trace.id);
-  const root = summary.rootService ? [h("bdi", { class: "service" }, summary.rootService), " ", h("bdi", {}, summary.rootName || "(no name)")] : [h("em", {}, "Trace without a root"), ...topSpan(summary)];
-  return h("header", { class: "trace-head" },
+  // The summary lacks a late root until the trace is sealed again.
+  const top = summary.rootService ? { service: summary.rootService, name: summary.rootName } : nodes.find((node) => !node.ghost && !node.parentId);
+  const root = top ? [h("bdi", { class: "service", title: top.service }, top.service), " ", h("bdi", {}, top.name || "(no name)")] : [h("em", {}, "Trace without a root"), ...topSpan(summary)];
+  return h("header", { class: "trace-head", "data-frame": "head" },
     h("div", { class: "trace-title" },
       h("h1", {}, root),
       h("div", { class: "trace-id" }, h("code", {}, trace.id), copyButton(trace.id, "trace id"))),
@@ -45,7 +47,7 @@ export function verdict(trace, reveal) {
   const dropped = samplingNote(trace.summary.decision);
   if (!sealed) {
     return banner("open", h("b", {}, `Open (${phase}).`),
-      ` ${plural(trace.nodes.length - ghosts.length, "span")} so far${ghosts.length > 0 ? `, ${plural(ghosts.length, "parent")} not here yet` : ""}. This page follows it until it is sealed.`, missingList(ghosts, reveal));
+      ` ${plural(trace.nodes.length - ghosts.length, "span")} so far${ghosts.length > 0 ? `, ${plural(ghosts.length, "parent")} not here yet` : ""}.`, missingList(ghosts, reveal));
   }
   if (trace.droppedSpans > 0) {
     return banner("incomplete", h("b", {}, "Incomplete:"),
@@ -93,21 +95,27 @@ function samplingNote(decision) {
 export function lead(trace, reveal) {
   const [cause] = trace.rootCauses;
   const [worst] = sorted([...trace.faults, ...trace.problems]).filter((item) => weight(item.severity) > weight("info"));
-  const line = (text, ...parts) => h("section", { class: "lead", "aria-label": "First finding", title: text.replaceAll("`", "") }, parts);
+  const line = (text, ...parts) => h("section", { class: "lead", "aria-label": "First finding", title: text }, parts);
   if (!cause) return worst ? line(worst.message, h("ul", { class: "plain" }, finding(trace, worst, reveal))) : null;
   const reasons = (cause.reasons ?? []).join(" ");
-  return line(reasons, h("span", { class: "badge cause" }, "root cause"), causeLink(trace, cause, reveal), h("span", { class: "why" }, sentence(reasons)));
+  return line(reasons, h("span", { class: "badge cause" }, causeName(cause)), causeLink(trace, cause, reveal), h("span", { class: "why" }, sentence(reasons)));
 }
 
-/** Root causes, faults, and problems of structure and time, side by side. Empty ones are left out. */
-export function findings(trace, reveal) {
+/** Root causes, faults, and problems of structure and time, side by side. Empty ones are left out. `expand(title)` adds to `expanded`. */
+export function findings(trace, reveal, expanded, expand) {
+  const card = (title, items, draw) => {
+    const shown = expanded.has(title) ? items : items.slice(0, FIRST);
+    return h("div", { class: "card", "data-frame": title }, h("h2", {}, title, h("small", {}, ` ${items.length}`)),
+      h("ol", { class: "plain", "data-frame": "items" }, shown.map(draw)),
+      shown.length < items.length && button(`Show all ${items.length}`, () => expand(title), { class: "link" }));
+  };
   const cards = [
     trace.rootCauses.length > 0 && card("Root causes", trace.rootCauses, (cause, at) => rootCause(trace, cause, at, reveal)),
     trace.faults.length > 0 && card("Faults", withoutRepetitions(sorted(trace.faults)), (fault) => finding(trace, fault, reveal)),
     trace.problems.length > 0 && card("Structure and time", sorted(trace.problems), (problem) => finding(trace, problem, reveal)),
   ].filter(Boolean);
   if (cards.length === 0) return empty("No findings", "The analysis found no faults, and no problems of structure or time.");
-  return h("section", { class: "findings-grid", "aria-label": "Findings" }, cards);
+  return h("section", { class: "findings-grid", "aria-label": "Findings", "data-frame": "findings" }, cards);
 }
 
 const sorted = (list) => [...list].sort((a, b) => weight(b.severity) - weight(a.severity));
@@ -116,15 +124,6 @@ const sorted = (list) => [...list].sort((a, b) => weight(b.severity) - weight(a.
 function withoutRepetitions(faults) {
   const groups = Map.groupBy(faults, (fault) => `${fault.severity} ${fault.message}`).values();
   return [...groups].map(([first, ...others]) => (others.length > 0 ? { ...first, message: `${first.message} (and ${others.length} more)` } : first));
-}
-
-function card(title, items, draw) {
-  const list = h("ol", { class: "plain" }, items.slice(0, FIRST).map(draw));
-  const more = items.length > FIRST && button(`Show all ${items.length}`, (event) => {
-    list.replaceChildren(...items.map(draw));
-    event.currentTarget.remove();
-  }, { class: "link" });
-  return h("div", { class: "card" }, h("h2", {}, title, h("small", {}, ` ${items.length}`)), list, more);
 }
 
 function causeLink(trace, cause, reveal) {
@@ -138,7 +137,8 @@ function causeLink(trace, cause, reveal) {
 
 function rootCause(trace, cause, at, reveal) {
   return h("li", { class: "root-cause" }, h("span", { class: "rank", "aria-label": `Rank ${at + 1}` }, at + 1),
-    h("div", {}, h("div", { class: "cause-title" }, causeLink(trace, cause, reveal), score(cause.score)),
+    h("div", {}, h("div", { class: "cause-title" }, causeLink(trace, cause, reveal),
+      cause.alternatives?.length > 0 && h("span", { class: "badge cause" }, causeName(cause)), score(cause.score)),
       h("ul", { class: "reasons" }, (cause.reasons ?? []).map((reason) => h("li", {}, sentence(reason))))));
 }
 
@@ -157,7 +157,7 @@ function finding(trace, item, reveal) {
 
 /** The services of a trace, to tell colours and to bring one to the fore; and the offsets of their clocks. */
 export function legend(trace, focus, onFocus) {
-  return h("div", { class: "legend", role: "group", "aria-label": "Services" }, byService(trace).map((entry) =>
+  return h("div", { class: "legend", role: "group", "aria-label": "Services", "data-frame": "legend" }, byService(trace).map((entry) =>
     h("button", { type: "button", class: "bare", "aria-pressed": String(focus === entry.service), title: `${plural(entry.spans, "span")}, ${plural(entry.errors, "error")}, own time ${duration(entry.own)}`,
       on: { click: () => onFocus(focus === entry.service ? null : entry.service) } },
     serviceChip(entry.service, [h("small", {}, entry.spans), entry.errors > 0 && h("small", { class: "bad-text" }, `${entry.errors} failed`)]))));

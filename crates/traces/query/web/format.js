@@ -92,10 +92,11 @@ export function localInput(ms) {
   return `${day(new Date(ms))}T${clock(new Date(ms))}`;
 }
 
-/** A trace id as people paste it, in its full form; undefined if the text is none. */
+/** The digits of a trace id as people paste it, also within a `traceparent`; undefined if the text is none. */
 export function traceId(text) {
-  const id = text.trim().replaceAll("-", "").toLowerCase();
-  return /^[0-9a-f]{1,32}$/.test(id) ? id.padStart(32, "0") : undefined;
+  const lower = text.trim().toLowerCase();
+  const [, inHeader] = /\b[0-9a-f]{2}-([0-9a-f]{32})-[0-9a-f]{16}-[0-9a-f]{2}\b/.exec(lower) ?? [];
+  return inHeader ?? /^["']?(?:0x)?([0-9a-f]{1,32})["'…]?$/.exec(lower.replaceAll("-", ""))?.[1];
 }
 
 /** A key and a value as they are typed into the field for tags. */
@@ -147,4 +148,25 @@ export function ticks(from, to, wanted) {
   const places = [];
   for (let at = Math.ceil(from / step) * step; at <= to + step * 1e-9; at += step) places.push(at);
   return places;
+}
+
+const UNITS = [[86400e9, "d"], [3600e9, "h"], [60e9, "min"], [1e9, "s"], [1e6, "ms"], [1e3, "µs"], [1, "ns"]];
+
+/** Labels for evenly spaced durations, with as many digits as it takes to tell them apart. */
+export function tickLabels(places) {
+  const [step, last] = [places[1] - places[0], places.at(-1)];
+  if (!(step > 0) || (step >= 1 && last < 60e9 && last / step < 100)) return places.map(duration);
+  const [size, unit] = UNITS.find(([one]) => one <= Math.min(last, 1e9)) ?? UNITS.at(-1);
+  const decimals = Math.max(0, Math.ceil(-Math.log10(step / size) - 0.01));
+  return places.map((place) => {
+    let rest = Number((place / size).toFixed(decimals)) * size;
+    const parts = [];
+    for (const [large, name] of UNITS.slice(0, 3)) {
+      if (rest >= large) parts.push(`${Math.floor(rest / large)} ${name}`);
+      rest %= large;
+    }
+    // On an axis of hours or days, seconds would not fit.
+    if (parts.length > 0 && step >= 600e9) return parts.join(" ");
+    return [...parts, `${(rest / size).toFixed(decimals)} ${unit}`].join(" ");
+  });
 }

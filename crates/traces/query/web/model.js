@@ -49,6 +49,7 @@ export function buildTrace(json) {
   return trace;
 }
 
+// The collector gives an `attemptGroup` to every span that failed, also to one without a status.
 // Zero is no time. A span with one time is drawn there, and a span with none at the start of its trace.
 function spanNode(span, traceStart) {
   const start = nanos(span.startNs) || nanos(span.endNs) || traceStart;
@@ -58,7 +59,7 @@ function spanNode(span, traceStart) {
   return {
     span, id: String(span.spanId), parentId: span.parentId || null, ghost: false,
     service: span.service ?? "", name: span.name || "(no name)", kind: span.kind ?? "",
-    error: span.status === "error", failure: span.failure, callee: span.callee, critical: Boolean(span.critical), clock: span.clock,
+    error: span.status === "error" || span.attemptGroup !== undefined, failure: span.failure, callee: span.callee, critical: Boolean(span.critical), clock: span.clock,
     absolute: [start, end, adjustedStart, adjustedEnd],
     segments: [], faults: [], problems: [], causeRank: 0,
     children: [], depth: 0,
@@ -203,8 +204,12 @@ function attach(trace) {
   trace.rootCauses.forEach((cause, rank) => {
     const node = cause.traceId && cause.traceId !== trace.id ? undefined : byId.get(cause.spanId);
     if (node && node.causeRank === 0) node.causeRank = rank + 1;
+    for (const other of (cause.alternatives ?? []).map((id) => byId.get(id))) if (other) other.isAlternative = true;
   });
 }
+
+/** What a root cause is called. The spans may allow alternatives to it. */
+export const causeName = (cause) => (cause.alternatives?.length > 0 ? "possible cause" : "root cause");
 
 /** Critical path segments of a node on a time line; they were computed on the adjusted one. */
 export function segmentsOn(node, line) {

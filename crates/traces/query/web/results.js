@@ -61,8 +61,8 @@ function result(trace, longest) {
       h("span", { class: "chips" }, services.slice(0, SERVICES_MAX).map((service) => serviceChip(service.service, [h("small", {}, service.spans), service.errors > 0 && h("small", { class: "bad-text" }, "!")],
         { title: `${service.service}: ${plural(service.spans, "span")}, ${plural(service.errors ?? 0, "error")}` })), services.length > SERVICES_MAX && h("small", {}, `+${services.length - SERVICES_MAX}`)),
       h("span", { class: "result-id mono faint" }, short(trace.traceId), copyButton(trace.traceId, "trace id"))),
-    finding && h("p", { class: "result-cause", title: [...new Set([trace.rootCause, ...faults.map((fault) => fault.message)])].filter(Boolean).join("\n").replaceAll("`", "") },
-      trace.rootCause ? h("span", { class: "badge cause" }, "root cause") : severityBadge(faults[0].severity), sentence(finding),
+    finding && h("p", { class: "result-cause", title: [...new Set([trace.rootCause, ...faults.map((fault) => fault.message)])].filter(Boolean).join("\n") },
+      trace.rootCause ? h("span", { class: "badge cause" }, trace.rootCause.startsWith("Uncertain: ") ? "possible cause" : "root cause") : severityBadge(faults[0].severity), sentence(finding),
       faults.length > 1 && h("small", {}, plural(faults.length, "fault"))));
 }
 

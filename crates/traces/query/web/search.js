@@ -77,10 +77,19 @@ class SearchView {
     return form;
   }
 
+  // The form's values without spaces around them, unless a name from a link or a list has those, or line breaks, which a field drops.
+  values() {
+    return Object.fromEntries([...new FormData(this.form)].map(([name, text]) => {
+      const list = this.lists[`${name}s`];
+      const known = list ? [this.linked.get(name), ...[...list.options].map((option) => option.value)] : [];
+      return [name, known.find((one) => one?.replaceAll(/[\r\n]/g, "") === text) ?? text.trim()];
+    }));
+  }
+
   submit(event) {
     event.preventDefault();
     const params = new URLSearchParams();
-    for (const [name, value] of new FormData(this.form)) {
+    for (const [name, value] of Object.entries(this.values())) {
       const custom = (name === "start" || name === "end") && this.form.elements.lookback.value !== "custom";
       if (value !== "" && value !== DEFAULTS[name] && !custom) params.set(name, value);
     }
@@ -108,6 +117,7 @@ class SearchView {
       else field.value = value;
       if (field.tagName === "SELECT" && field.value !== value) field.value = DEFAULTS[name] ?? "";
     }
+    this.linked = params;
     this.range.hidden = this.form.elements.lookback.value !== "custom";
     this.offerOperations();
     this.run();
@@ -129,7 +139,7 @@ class SearchView {
   }
 
   async offerOperations() {
-    const service = this.form.elements.service.value.trim();
+    const { service } = this.values();
     if (service === this.operationsOf) return;
     this.operationsOf = service;
     this.offer("operations", { names: [], complete: true });
@@ -145,10 +155,10 @@ class SearchView {
   // ---- searching
 
   query() {
-    const values = Object.fromEntries(new FormData(this.form));
+    const values = this.values();
     const params = [];
     for (const name of ["q", "service", "operation", "minDuration", "maxDuration", "verdict", "severity", "errors", "limit"]) {
-      if (values[name]?.trim()) params.push([name, values[name].trim()]);
+      if (values[name]) params.push([name, values[name]]);
     }
     for (const tag of parseTags(values.tags ?? "")) params.push(["tag", tag]);
     for (const [name, ms] of Object.entries(this.times())) params.push([name, String(BigInt(ms) * 1000000n)]);

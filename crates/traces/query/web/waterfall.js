@@ -3,11 +3,12 @@
 // and drawn again only when something about all of them changes: zoom, time line, width.
 
 import { coloured, drag, h, perFrame, tone, weight } from "./dom.js";
-import { duration, nanos, offset, plural, ticks } from "./format.js";
+import { duration, nanos, offset, plural, tickLabels, ticks } from "./format.js";
 import { Minimap } from "./minimap.js";
-import { ancestors, bounds, foundRows, segmentsOn, visibleRows } from "./model.js";
+import { ancestors, bounds, causeName, foundRows, segmentsOn, visibleRows } from "./model.js";
 
 const ROW = 24;
+const CHARACTER = 6.5; // Pixels, in the labels of the time axis.
 const SPARE = 12;
 const ATTEMPT_BARS_MAX = 200; // More bars would overlap, so they are spread evenly over a larger group.
 const INDENT = 10;
@@ -20,7 +21,7 @@ function counted(attempts, line) {
   return plural(attempts.length, isParallel ? "parallel span" : "attempt");
 }
 
-/** Draws a trace's spans; `state` outlives it, so that a trace that still grows keeps its place. */
+/** Draws a trace's spans. */
 export class Waterfall {
   constructor(state, onSelect) {
     this.state = state;
@@ -55,6 +56,30 @@ export class Waterfall {
     this.refresh();
   }
 
+  /**
+   * Changes to a later state of the trace, and keeps what the reader has collapsed, unfolded, zoomed into and scrolled to.
+   * `redraw` draws the page, which may move the waterfall.
+   */
+  advance(trace, redraw) {
+    const { state, scroller } = this;
+    const [first, scrolled, top] = [Math.floor(scroller.scrollTop / ROW), scroller.scrollTop, scroller.getBoundingClientRect().top];
+    const anchor = this.rows.slice(first).find((node) => trace.byId.has(node.key));
+    const was = this.position?.get(anchor);
+    state.collapsed = new Set([...state.collapsed].map((node) => trace.byId.get(node.key)).filter(Boolean));
+    for (const node of this.rows) {
+      const shown = trace.byId.get(node.key)?.foldedInto;
+      if (shown && !this.isFolded(node)) state.unfolded.add(shown.key);
+    }
+    // Times are relative to the first start, which a new span may precede.
+    state.zoom &&= state.zoom.map((time) => time + Number(this.trace.origins[state.line] - trace.origins[state.line]));
+    this.trace = trace;
+    redraw();
+    const now = this.position?.get(trace.byId.get(anchor?.key));
+    if (scrolled === 0 || now === undefined) return;
+    scroller.scrollTop = scrolled + (now - was) * ROW + scroller.getBoundingClientRect().top - top;
+    this.draw();
+  }
+
   get bounds() {
     const [from, to] = this.trace.bounds[this.state.line];
     return [from, to > from ? to : from + 1];
@@ -71,6 +96,8 @@ export class Waterfall {
     this.found = this.state.found && foundRows(this.trace.nodes, this.state.found, this.state.unfolded);
     this.position = new Map(this.rows.map((node, at) => [node, at]));
     this.scroller.setAttribute("aria-rowcount", this.rows.length);
+    const selected = this.trace.byId.get(this.state.selected);
+    if (selected) this.scroller.setAttribute("aria-activedescendant", `row-${selected.index}`);
     this.space.style.setProperty("height", `${this.rows.length * ROW}px`);
     for (const row of this.drawn.values()) row.remove();
     this.drawn.clear();
@@ -121,8 +148,8 @@ export class Waterfall {
       node.depth > INDENT_MAX && h("span", { class: "deep" }, node.depth),
       h("span", { class: "caret", "data-caret": true, "aria-hidden": "true" }, node.children.length === 0 ? "" : open ? "▾" : "▸"),
       h("i", { class: "stripe" }),
-      node.error && h("span", { class: "mark bad", title: "Its status is error" }, "!"),
-      node.causeRank > 0 && h("span", { class: "mark cause", title: `Root cause number ${node.causeRank}` }, `#${node.causeRank}`),
+      node.error && h("span", { class: "mark bad", title: "It failed" }, "!"),
+      node.causeRank > 0 && h("span", { class: "mark cause", title: `${causeName(this.trace.rootCauses[node.causeRank - 1])} number ${node.causeRank}` }, `#${node.causeRank}`),
       worst && !node.error && h("span", { class: `mark fault ${tone(worst.severity)}`, title: worst.message }, "▲"),
       node.ghost ? h("em", {}, node.name) : [(node.parent?.service !== node.service || node.cycle) && h("bdi", { class: "service" }, node.service), h("bdi", { class: "operation" }, node.name)],
       node.attempts && h("button", { type: "button", class: "attempts", "data-attempts": true, tabindex: "-1", "aria-expanded": String(!this.isFolded(node)),
@@ -331,9 +358,14 @@ export class Waterfall {
     const places = ticks(low, high, wanted);
     this.space.style.setProperty("--grid-from", `${(share(places[0]) / 100) * this.ruler.clientWidth}px`);
     this.space.style.setProperty("--grid", places.length > 1 ? `${((share(places[1]) - share(places[0])) / 100) * this.ruler.clientWidth}px` : "100%");
-    this.ruler.replaceChildren(...places.map((time) => {
-      const at = share(time);
-      return h("span", { class: at > 94 ? "tick-end" : "", css: at > 94 ? { right: `${100 - at}%` } : { left: `${at}%` } }, duration(time));
+    const labels = tickLabels(places);
+    const pixels = (time) => (share(time) / 100) * this.ruler.clientWidth;
+    this.ruler.replaceChildren(...places.map((time, at) => {
+      // A label without room on its right stands on the left of its tick, if the previous label leaves room there.
+      const width = labels[at].length * CHARACTER + 5;
+      if (pixels(time) + width <= this.ruler.clientWidth) return h("span", { css: { left: `${share(time)}%` } }, labels[at]);
+      const fits = at === 0 || pixels(time) - pixels(places[at - 1]) >= 2 * width;
+      return h("span", { class: "tick-end", css: { right: `${100 - share(time)}%` } }, fits && labels[at]);
     }));
   }
 
