@@ -4,8 +4,10 @@
 //! same](crate::requests), and they get the same error from the same callee. This also covers retries at several levels,
 //! and calls in parallel that fail alike.
 
+use std::collections::BTreeSet;
+
 use hashbrown::HashMap;
-use quorate_trace::wire::{SpanKind, StatusCode};
+use quorate_trace::wire::SpanKind;
 
 use crate::conventions::{self, Key, Known};
 use crate::failures::Failures;
@@ -17,16 +19,21 @@ pub(crate) fn first_equal(graph: &Graph<'_, '_>, failures: &Failures, spans: &[u
         return vec![0; spans.len()];
     }
     let paths = paths(graph);
+    // Comparing the paths first saves most traces the decoding of attributes.
+    if BTreeSet::from_iter(spans.iter().map(|at| paths[*at as usize])).len() == spans.len() {
+        return Vec::from_iter(0..spans.len());
+    }
     first_alike(graph, spans, &|at| {
         (paths[at as usize], failures.has_failed(at))
     })
 }
 
-/// For each span whose status is an error, the position of the first span that would be an equal attempt if the two were
+/// For each span that has failed, the position of the first span that would be an equal attempt if the two were
 /// siblings. The web page folds its rows by this number.
 pub fn attempt_groups(graph: &Graph<'_, '_>) -> Vec<Option<u32>> {
     let all = 0..graph.spans().len() as u32;
-    let failed = Vec::from_iter(all.filter(|at| graph.span(*at).status == StatusCode::Error));
+    let failures = Failures::new(graph);
+    let failed = Vec::from_iter(all.filter(|at| failures.has_failed(*at)));
     let mut groups = vec![None; graph.spans().len()];
     let firsts = first_alike(graph, &failed, &|_| (0, true));
     for (at, first) in failed.iter().zip(firsts) {

@@ -91,15 +91,6 @@ impl Baseline {
         }
     }
 
-    /// Adds the periods of another baseline. If there are too many, evenly spaced ones of both are kept.
-    pub(crate) fn merge(&mut self, other: &Baseline) {
-        let all = [self.periods.as_slice(), &other.periods].concat();
-        let kept = all.len().min(PERIODS);
-        let spaced: Vec<u64> = (0..kept).map(|at| all[at * all.len() / kept]).collect();
-        self.periods.clear();
-        self.extend(&spaced);
-    }
-
     fn extend(&mut self, periods: &[u64]) {
         self.periods.extend(periods.iter().map(|p99| *p99.max(&1)));
         let surplus = self.periods.len().saturating_sub(PERIODS);

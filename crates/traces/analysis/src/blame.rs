@@ -3,7 +3,8 @@
 //! Both ways down go from a span to one of its children, so each span is looked at once for each of
 //! them, however many symptoms there are.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use quorate_trace::wire::SpanKind;
 
@@ -29,7 +30,8 @@ const MANY_CALLS: usize = 4;
 /// Where the faults of one trace come from.
 pub(crate) struct Blame<'a, 't, 's> {
     trace: &'a TraceFaults<'a, 't, 's>,
-    failures: OnceCell<Failures>,
+    /// Found on first use, unless the caller has set them.
+    pub(crate) failures: OnceCell<Failures>,
     depth: Vec<u32>,
     /// Per span: nanoseconds of the critical path in which it was busy itself.
     time_on_path: Vec<u64>,
@@ -39,9 +41,9 @@ pub(crate) struct Blame<'a, 't, 's> {
     /// Per span: whether it has a latency fault.
     is_slow: Vec<bool>,
     /// Per span: the origin of its error, as far as it was asked for.
-    error_origin: Vec<u32>,
+    error_origin: Vec<Cell<u32>>,
     /// Per span: the origin of its duration, as far as it was asked for.
-    latency_origin: Vec<u32>,
+    latency_origin: Vec<Cell<u32>>,
 }
 
 impl<'a, 't, 's> Blame<'a, 't, 's> {
@@ -55,8 +57,8 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
             time_on_path: vec![0; spans],
             path: 0,
             fault_at: vec![NONE; spans],
-            error_origin: vec![NONE; spans],
-            latency_origin: vec![NONE; spans],
+            error_origin: vec![Cell::new(NONE); spans],
+            latency_origin: vec![Cell::new(NONE); spans],
         };
         for at in trace.graph.topological_order() {
             if let Some(parent) = trace.graph.parent(*at) {
@@ -75,20 +77,12 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
         blame
     }
 
-    /// Uses these failures instead of those that the trace's spans report.
-    pub(crate) fn with_failures(self, failures: Failures) -> Self {
-        Blame {
-            failures: failures.into(),
-            ..self
-        }
-    }
-
     pub(crate) fn failures(&self) -> &Failures {
         (self.failures).get_or_init(|| Failures::new(self.trace.graph))
     }
 
     /// The span that a fault comes from.
-    pub(crate) fn origin(&mut self, fault: &Fault) -> u32 {
+    pub(crate) fn origin(&self, fault: &Fault) -> u32 {
         match fault.evidence {
             Evidence::Error { .. } => self.origin_of_error(fault.span),
             Evidence::Latency { .. } | Evidence::UnusualLatency { .. } => {
@@ -116,25 +110,14 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
     }
 
     /// The span that the error of a span comes from. After a timeout, that span need not have failed.
-    pub(crate) fn origin_of_error(&mut self, from: u32) -> u32 {
-        let mut way = Vec::new();
-        let mut at = from;
-        let origin = loop {
-            let known = self.error_origin[at as usize];
-            if known != NONE {
-                break known;
-            }
-            way.push(at);
+    pub(crate) fn origin_of_error(&self, from: u32) -> u32 {
+        descend(&self.error_origin, from, |at| {
             match self.failures().source(at) {
-                Some(child) if self.ran_out_of_time(at, child) => break self.origin_of_latency(at),
-                Some(child) => at = child,
-                None => break self.awaited_in_vain(at).unwrap_or(at),
+                Some(child) if self.ran_out_of_time(at, child) => Break(self.origin_of_latency(at)),
+                Some(child) => Continue(child),
+                None => Break(self.awaited_in_vain(at).unwrap_or(at)),
             }
-        };
-        for span in way {
-            self.error_origin[span as usize] = origin;
-        }
-        origin
+        })
     }
 
     /// Whether a child failed only because it was running when the span's deadline passed, after other work had used up
@@ -147,7 +130,7 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
     }
 
     /// The span that a caller was waiting for when it gave up, if its callee was still busy.
-    fn awaited_in_vain(&mut self, at: u32) -> Option<u32> {
+    fn awaited_in_vain(&self, at: u32) -> Option<u32> {
         let (graph, span) = (self.trace.graph, self.trace.graph.span(at));
         let spent = self.spent(at);
         let (child, time) = spent.longest?;
@@ -158,24 +141,9 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
         gave_up.then(|| self.origin_of_latency(child))
     }
 
-    fn origin_of_latency(&mut self, from: u32) -> u32 {
-        let mut way = Vec::new();
-        let mut at = from;
-        let origin = loop {
-            let known = self.latency_origin[at as usize];
-            if known != NONE {
-                break known;
-            }
-            way.push(at);
-            match self.child_with_the_time(at) {
-                Some(child) => at = child,
-                None => break at,
-            }
-        };
-        for span in way {
-            self.latency_origin[span as usize] = origin;
-        }
-        origin
+    fn origin_of_latency(&self, from: u32) -> u32 {
+        let step = |at| self.child_with_the_time(at).map_or(Break(at), Continue);
+        descend(&self.latency_origin, from, step)
     }
 
     /// The child that explains a span's duration: the longest of several that were all too slow, or the longest of
@@ -312,6 +280,21 @@ impl<'a, 't, 's> Blame<'a, 't, 's> {
             )
         })
     }
+}
+
+/// Takes steps down to an origin, and records it in `origins` for every span on the way.
+fn descend(origins: &[Cell<u32>], from: u32, step: impl Fn(u32) -> ControlFlow<u32, u32>) -> u32 {
+    let (mut way, mut at) = (Vec::new(), from);
+    while origins[at as usize].get() == NONE {
+        way.push(at);
+        match step(at) {
+            Continue(child) => at = child,
+            Break(origin) => origins[at as usize].set(origin),
+        }
+    }
+    let origin = origins[at as usize].get();
+    way.iter().for_each(|at| origins[*at as usize].set(origin));
+    origin
 }
 
 pub(crate) fn is_latency(fault: &Fault) -> bool {

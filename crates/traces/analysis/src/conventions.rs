@@ -73,7 +73,7 @@ const GRPC_RANK: u8 = 2;
 const JSON_RPC_RANK: u8 = 4;
 
 /// The meaning of a name, and its rank. Of two names on one span, the one with the lower rank counts.
-fn meaning(name: &[u8]) -> Option<(Key, u8)> {
+pub(crate) fn meaning(name: &[u8]) -> Option<(Key, u8)> {
     Some(match name {
         b"service.peer.name" => (Key::PeerService, 0),
         b"peer.service" => (Key::PeerService, 1),
@@ -255,6 +255,7 @@ impl RpcStatus<'_> {
     pub(crate) const OK: Self = RpcStatus::Grpc(0);
     pub(crate) const CANCELLED: Self = RpcStatus::Grpc(1);
     pub(crate) const DEADLINE_EXCEEDED: Self = RpcStatus::Grpc(4);
+    pub(crate) const NOT_FOUND: Self = RpcStatus::Grpc(5);
 
     /// Whether the status is one that gRPC never generates by itself, or that refuses the caller. HTTP has 4xx for these.
     pub(crate) fn is_rejection(&self) -> bool {

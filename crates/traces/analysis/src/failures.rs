@@ -7,21 +7,17 @@
 //! - A span without a status also failed if its parent did, and it has a failure code or an exception.
 //! - An error passes through a span that records no outcome, if the failed call was the last one it made.
 //!
-//! The *source* of a failure is the child that failed last. A child is not considered if a retry of it succeeded,
-//! or if the parent did not wait for it. A child that was cancelled by the failure of a sibling is considered last.
+//! The *source* of a failure is the child from which it came. [`sources`] weighs the evidence for each.
 
-use std::cell::OnceCell;
+use std::collections::BTreeMap;
 
 use quorate_trace::wire::{Span, SpanKind, StatusCode};
 
 use crate::causality::is_detached;
 use crate::conventions::{self, Key, Known, RpcStatus};
 use crate::graph::NONE;
-use crate::interruptions::{HTTP_CLIENT_CLOSED, cancelled_by_siblings, has_cancellation_code};
-use crate::{Graph, requests, times};
-
-/// Failed children of one span that are checked for retries. The limit keeps the analysis linear.
-const CANDIDATES_MAX: usize = 8;
+use crate::interruptions::HTTP_CLIENT_CLOSED;
+use crate::{Graph, self_time, sources, times};
 
 /// Whether a span reports an error: by its status, or without one by the attribute `error`.
 pub fn reports_error(span: &Span<'_>) -> bool {
@@ -76,8 +72,8 @@ pub(crate) struct Failures {
     failed: Vec<bool>,
     /// Per span: the child from which it received an error. Spans that only pass an error on have one too.
     source: Vec<u32>,
-    /// Per span: whether it was cancelled because a sibling had failed.
-    cancelled: Vec<bool>,
+    /// The spans whose error has several candidates for its source, each with those candidates.
+    doubts: BTreeMap<u32, Vec<u32>>,
 }
 
 impl Failures {
@@ -95,7 +91,7 @@ impl Failures {
         let mut failures = Failures {
             failed: vec![false; graph.spans().len()],
             source: vec![NONE; graph.spans().len()],
-            cancelled: vec![false; graph.spans().len()],
+            doubts: BTreeMap::new(),
         };
         for at in graph.topological_order() {
             let (span, parent) = (graph.span(*at), graph.parent(*at));
@@ -125,6 +121,11 @@ impl Failures {
         (source != NONE).then_some(source)
     }
 
+    /// The candidates for the source of the span's error, if there are several. The span itself may be one.
+    pub(crate) fn rivals(&self, at: u32) -> &[u32] {
+        self.doubts.get(&at).map_or(&[], Vec::as_slice)
+    }
+
     /// Whether the span failed, or may have passed on the error of a child without recording it.
     pub(crate) fn carries_error(&self, at: u32) -> bool {
         self.has_failed(at) || self.source(at).is_some()
@@ -136,18 +137,15 @@ impl Failures {
         sources.any(|source| reports_error(graph.span(source)))
     }
 
-    /// Per span: whether its error propagated to the top of its tree.
+    /// Per span: whether its error may have propagated to the top of its tree.
     pub(crate) fn reaching_top(&self, graph: &Graph<'_, '_>) -> Vec<bool> {
         let mut reaches = vec![false; graph.spans().len()];
         for at in graph.topological_order().iter().copied() {
             reaches[at as usize] = match graph.parent(at) {
                 None => self.has_failed(at),
                 Some(parent) => {
-                    let is_cancelled =
-                        || self.cancelled[at as usize] || has_cancellation_code(graph.span(at));
                     reaches[parent as usize]
-                        && (self.source(parent) == Some(at)
-                            || self.has_failed(at) && !is_cancelled())
+                        && (self.source(parent) == Some(at) || self.rivals(parent).contains(&at))
                 }
             };
         }
@@ -157,46 +155,22 @@ impl Failures {
     fn find_source(&mut self, graph: &Graph<'_, '_>, at: u32) -> Option<u32> {
         let span = graph.span(at);
         let children = graph.children(at).iter().copied();
-        let mut candidates: Vec<u32> = children
+        let failed: Vec<u32> = children
             .filter(|child| self.carries_error(*child) && could_fail(span, graph.span(*child)))
             .collect();
         let may_pass_on = || span.status == StatusCode::Unset && !Codes::of(span).is_success();
-        if candidates.is_empty() || !(self.has_failed(at) || may_pass_on()) {
+        if failed.is_empty() || !(self.has_failed(at) || may_pass_on()) {
             return None;
         }
-        if candidates.len() > 1 {
-            for child in cancelled_by_siblings(graph, &candidates) {
-                self.cancelled[child as usize] = true;
-            }
-            candidates.sort_by_key(|child| {
-                let is_cancelled = self.cancelled[*child as usize];
-                (!is_cancelled, graph.span(*child).end, *child)
-            });
+        if failed.len() == 1 && self_time::callee(graph, at) == Some(failed[0]) {
+            return Some(failed[0]);
         }
-        let siblings = graph.children(at);
-        let requests = OnceCell::new();
-        let request =
-            |place: usize| requests.get_or_init(|| requests::group(graph, siblings))[place];
-        let mut best = candidates.into_iter().rev().take(CANDIDATES_MAX);
-        best.find(|child| {
-            let failed = graph.span(*child);
-            let own = siblings.iter().position(|sibling| sibling == child);
-            let mut successes = siblings.iter().copied().enumerate().filter(|(_, sibling)| {
-                !self.carries_error(*sibling)
-                    && !times::starts_before(graph.span(*sibling), times::end(failed))
-            });
-            // A recorded failure may be followed by other work, such as a rollback. An assumed one may not.
-            match self.has_failed(at) && self.has_failed(*child) {
-                // Comparing the names first saves most traces the decoding of attributes.
-                true => !successes.any(|(place, later)| {
-                    graph.span(later).name == failed.name
-                        && own.map(request) == Some(request(place))
-                }),
-                false => !successes.any(|(_, later)| {
-                    graph.span(later).kind == SpanKind::Client || !graph.children(later).is_empty()
-                }),
-            }
-        })
+        let candidates = sources::candidates(graph, self, at, &failed);
+        let source = candidates.first().copied().filter(|first| *first != at);
+        if candidates.len() > 1 {
+            self.doubts.insert(at, candidates);
+        }
+        source
     }
 }
 

@@ -4,6 +4,7 @@
 //! allocation, looks for anything suspicious. Only if it finds something is the graph used, to see which errors
 //! were only propagated, which reached the top, and which calls were retried.
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
 
 use quorate_trace::SpanId;
@@ -121,7 +122,7 @@ pub struct Fault {
 
 /// The faults of a trace, the worst first; [`FAULTS_MAX`] at most.
 pub fn detect(graph: &Graph<'_, '_>, patterns: &Patterns, history: &History) -> Vec<Fault> {
-    Suspicions::scan(graph.spans(), patterns, history).examine(graph, patterns)
+    Suspicions::scan(graph.spans(), patterns, history).examine(graph, patterns, &OnceCell::new())
 }
 
 /// Findings of one pass over the spans, made without their structure.
@@ -207,8 +208,13 @@ impl Suspicions {
         self.is_storm_possible |= storms::counted_calls(&patterns.retry_storm, span).is_some();
     }
 
-    /// With the structure of the trace at hand.
-    pub(crate) fn examine(mut self, graph: &Graph<'_, '_>, patterns: &Patterns) -> Vec<Fault> {
+    /// Turns the findings into faults. Fills in `failures` if it needs them.
+    pub(crate) fn examine(
+        mut self,
+        graph: &Graph<'_, '_>,
+        patterns: &Patterns,
+        failures: &OnceCell<Failures>,
+    ) -> Vec<Fault> {
         if self.is_empty() {
             return Vec::new();
         }
@@ -216,10 +222,10 @@ impl Suspicions {
         self.examine_latencies(graph);
         self.count_custom(patterns);
         if self.errors > 0 || self.is_storm_possible {
-            let failures = Failures::new(graph);
-            self.examine_errors(graph, &failures, patterns);
+            let failures = failures.get_or_init(|| Failures::new(graph));
+            self.examine_errors(graph, failures, patterns);
             if self.is_storm_possible {
-                self.find_storms(graph, &failures, patterns);
+                self.find_storms(graph, failures, patterns);
             }
         }
         self.found

@@ -9,7 +9,7 @@ const FIRST_BUCKET_NS: f64 = 1_000.0;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Histogram {
-    /// No count exceeds twice [`DECAY_AT`], even in a merge.
+    /// No count exceeds [`DECAY_AT`].
     counts: Box<[u16; BUCKETS]>,
     total: u32,
 }
@@ -60,14 +60,6 @@ impl Histogram {
             below >= wanted
         });
         found.map_or(u64::MAX, middle)
-    }
-
-    pub(crate) fn merge(&mut self, other: &Histogram) {
-        for (own, others) in self.counts.iter_mut().zip(other.counts.iter()) {
-            *own += others;
-        }
-        self.total += other.total;
-        self.decay();
     }
 
     /// The counts, without trailing zeros.

@@ -8,12 +8,12 @@
 //! is needed.
 //!
 //! Names are untrusted input, so the number of operations is limited, and so are each service's [share](crate::quota)
-//! of them and the length of names. Operations beyond these limits share one overflow histogram.
+//! of them and the length of names. Operations beyond these limits are not judged, because other operations are no baseline.
 
 use std::time::Duration;
 
 use hashbrown::{Equivalent, HashMap};
-use quorate_trace::wire::{Span, SpanKind};
+use quorate_trace::wire::Span;
 use serde::{Deserialize, Serialize};
 
 use crate::baseline::{self, Baseline, Periods};
@@ -44,7 +44,6 @@ pub struct History {
     operations: HashMap<Operation, Latencies, ahash::RandomState>,
     /// The number of operations of each service name.
     services: HashMap<Box<str>, usize, ahash::RandomState>,
-    others: Latencies,
     max: usize,
 }
 
@@ -79,6 +78,7 @@ impl Equivalent<Operation> for Named<'_> {
 #[derive(Serialize, Deserialize)]
 struct Saved {
     max: usize,
+    /// Empty. Releases up to 0.9 counted the operations beyond the limits here, and require the field.
     others: Vec<u32>,
     operations: Vec<(Operation, Vec<u32>)>,
     /// The baselines of `others` and then of `operations`. Files of releases up to 0.2 lack them.
@@ -93,7 +93,8 @@ impl From<History> for Saved {
     fn from(history: History) -> Self {
         let mut operations: Vec<_> = history.operations.into_iter().collect();
         operations.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-        let all = std::iter::once(&history.others).chain(operations.iter().map(|(_, own)| own));
+        let others = Latencies::default();
+        let all = std::iter::once(&others).chain(operations.iter().map(|(_, own)| own));
         let mut used = Vec::from_iter(all.clone().map(|latencies| latencies.used));
         if used.iter().all(LastUse::is_recent) {
             used.clear();
@@ -102,7 +103,7 @@ impl From<History> for Saved {
         let operations = operations.into_iter();
         Saved {
             max: history.max,
-            others: history.others.histogram.saved(),
+            others: Vec::new(),
             operations: operations
                 .map(|(operation, latencies)| (operation, latencies.histogram.saved()))
                 .collect(),
@@ -114,16 +115,16 @@ impl From<History> for Saved {
 
 impl From<Saved> for History {
     fn from(saved: Saved) -> Self {
-        let (mut periods, mut used) = (saved.periods.into_iter(), saved.used.into_iter());
-        let mut restored =
-            |counts: &[u32]| Latencies::restored(counts, periods.next(), used.next());
-        let others = restored(&saved.others);
-        let mut history = History {
-            others,
-            ..History::new(saved.max)
-        };
+        let (mut periods, mut used) = (
+            saved.periods.into_iter().skip(1),
+            saved.used.into_iter().skip(1),
+        );
+        let mut history = History::new(saved.max);
         for (operation, counts) in saved.operations.into_iter().take(saved.max) {
-            history.insert(operation, restored(&counts));
+            history.insert(
+                operation,
+                Latencies::restored(&counts, periods.next(), used.next()),
+            );
         }
         history
     }
@@ -141,7 +142,6 @@ impl History {
         History {
             operations: HashMap::default(),
             services: HashMap::default(),
-            others: Latencies::default(),
             max,
         }
     }
@@ -184,9 +184,10 @@ impl History {
         };
         let named = named(span);
         let latencies = match self.operations.get_mut(&named) {
-            Some(latencies) => latencies,
+            Some(latencies) => Some(latencies),
             None => self.admit(named),
         };
+        let Some(latencies) = latencies else { return };
         let bucket = bucket(duration);
         latencies.used = LastUse::RECENT;
         latencies.histogram.count(bucket);
@@ -204,30 +205,29 @@ impl History {
             survives
         });
         self.services.retain(|_, count| *count > 0);
-        if !self.others.used.survives(now_ns, max_age) {
-            self.others = Latencies::default();
-        }
     }
 
-    /// The latencies of an operation that has none yet: its own if there is room, or else those of the overflow.
-    fn admit(&mut self, named: Named<'_>) -> &mut Latencies {
+    /// The latencies of an operation that has none yet, if there is room.
+    fn admit(&mut self, named: Named<'_>) -> Option<&mut Latencies> {
         let fits = named.service.len() + named.namespace.len() + named.name.len() <= NAME_MAX;
         if !fits || !self.has_room_for(named.service) {
-            return &mut self.others;
+            return None;
         }
-        // Releases up to 0.2 saved their operations without a namespace.
-        let saved = self.operations.get(&Named {
-            namespace: "",
-            ..named
-        });
-        let latencies = saved.cloned().unwrap_or_default();
+        let latencies = self.latencies(named).cloned().unwrap_or_default();
         let operation = Operation {
             service: named.service.into(),
             name: named.name.into(),
             kind: named.kind,
             namespace: named.namespace.into(),
         };
-        self.insert(operation, latencies)
+        Some(self.insert(operation, latencies))
+    }
+
+    fn latencies(&self, named: Named<'_>) -> Option<&Latencies> {
+        // Releases up to 0.2 saved their operations without a namespace.
+        let namespace = "";
+        let saved = || self.operations.get(&Named { namespace, ..named });
+        self.operations.get(&named).or_else(saved)
     }
 
     fn has_room_for(&self, service: &str) -> bool {
@@ -241,67 +241,19 @@ impl History {
     }
 
     /// Checks whether a span took much longer than its operation usually does; `None` if not, or while there
-    /// are too few observations. Operations without a histogram of their own are compared with the overflow
-    /// histogram.
+    /// are too few observations.
     pub fn judge(&self, span: &Span<'_>, rule: &Rule) -> Option<Unusual> {
         let duration = times::measured(span)?;
         if duration < rule.min_duration.nanos {
             return None;
         }
-        let named = named(span);
-        let saved = || {
-            self.operations.get(&Named {
-                namespace: "",
-                ..named
-            })
-        };
-        let latencies = self
-            .operations
-            .get(&named)
-            .or_else(saved)
-            .unwrap_or(&self.others);
+        let latencies = self.latencies(named(span))?;
         if latencies.histogram.total() < rule.min_observations.max(1) {
             return None;
         }
         let p99 = latencies.usual_p99();
         let ratio = duration as f64 / p99 as f64;
         (ratio > rule.factor).then_some(Unusual { p99, ratio })
-    }
-
-    /// A percentile (0 to 1) of an operation's recent durations, incidents included, in nanoseconds. If
-    /// services of several namespaces have this name, their durations are combined.
-    pub fn percentile(
-        &self,
-        service: &str,
-        operation: &str,
-        kind: SpanKind,
-        percentile: f64,
-    ) -> Option<u64> {
-        let mut all = Histogram::default();
-        for (key, latencies) in &self.operations {
-            if (&*key.service, &*key.name, key.kind) == (service, operation, kind as u8) {
-                all.merge(&latencies.histogram);
-            }
-        }
-        (all.total() > 0).then(|| all.percentile(percentile))
-    }
-
-    /// Adds the counts of another history.
-    pub fn merge(&mut self, other: &History) {
-        let mut others: Vec<_> = other.operations.iter().collect();
-        // Which operations get the last free places does not depend on the order in the map.
-        others.sort_unstable_by_key(|(operation, _)| *operation);
-        for (operation, latencies) in others {
-            let is_full = !self.has_room_for(&operation.service);
-            match self.operations.get_mut(operation) {
-                Some(own) => own.merge(latencies),
-                None if is_full => self.others.merge(latencies),
-                None => {
-                    self.insert(operation.clone(), latencies.clone());
-                }
-            }
-        }
-        self.others.merge(&other.others);
     }
 }
 
@@ -341,11 +293,5 @@ impl Latencies {
             self.histogram.percentile((spans - 1.5) / spans)
         };
         self.baseline.p99().unwrap_or_else(so_far)
-    }
-
-    fn merge(&mut self, other: &Latencies) {
-        self.histogram.merge(&other.histogram);
-        self.baseline.merge(&other.baseline);
-        self.used = self.used.later(other.used);
     }
 }

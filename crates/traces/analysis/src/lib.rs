@@ -59,6 +59,7 @@ mod report;
 mod requests;
 mod root_cause;
 mod self_time;
+mod sources;
 mod storms;
 mod timeline;
 pub mod times;
@@ -85,6 +86,8 @@ pub use report::{PROBLEMS_PER_KIND_MAX, Problem, ProblemKind, Severity};
 pub use root_cause::{PATH_MAX, ROOT_CAUSES_MAX, RootCause, TraceFaults, root_causes};
 pub use timeline::{SKEW_MAX, ServiceSkew, Timeline};
 pub use vector_clock::vector_clock;
+
+use std::cell::OnceCell;
 
 use faults::Suspicions;
 use quorate_trace::wire::Span;
@@ -126,47 +129,36 @@ pub fn analyse_linked(
     patterns: &Patterns,
     history: &History,
 ) -> Analysis {
+    let failures = OnceCell::new();
     let graph = Graph::new(spans);
-    let report = GraphReport::new(&graph);
-    let timeline = Timeline::new(&graph);
-    let path = critical_path(&graph, &timeline);
-    let faults = detect(&graph, patterns, history);
-    let mut problems = [report.problems.clone(), timeline.problems.clone()].concat();
+    let faults = Suspicions::scan(spans, patterns, history).examine(&graph, patterns, &failures);
+    let own = Found::new(graph, faults);
+    let linked = linked.iter().filter(|_| !own.faults.is_empty());
+    let others = Vec::from_iter(linked.map(|spans| {
+        let graph = Graph::new(spans);
+        let faults = detect(&graph, patterns, history);
+        Found::new(graph, faults)
+    }));
+    let traces = Vec::from_iter([&own].into_iter().chain(&others).map(Found::faults));
     let mut builder = Causality::builder();
-    let is_needed = !faults.is_empty() || spans.iter().any(has_causes_of_its_own);
-    if is_needed {
-        builder.add(&graph);
+    if !own.faults.is_empty() || spans.iter().any(has_causes_of_its_own) {
+        traces.iter().for_each(|trace| builder.add(trace.graph));
     }
-    let others: Vec<Found<'_, '_>> = if faults.is_empty() {
-        Vec::new()
-    } else {
-        linked
-            .iter()
-            .map(|spans| Found::of(spans, patterns, history))
-            .collect()
-    };
-    others.iter().for_each(|other| builder.add(&other.graph));
-    let causality = builder.build();
-    problems.extend(causality.problems());
-    let own = TraceFaults {
-        graph: &graph,
-        timeline: &timeline,
-        critical_path: &path,
-        faults: &faults,
-    };
-    let traces: Vec<_> = std::iter::once(own)
-        .chain(others.iter().map(Found::faults))
-        .collect();
-    let root_causes = root_causes(&traces, &causality);
+    let (causality, report) = (builder.build(), GraphReport::new(&own.graph));
     Analysis {
-        edges: edges(&graph),
+        root_causes: root_cause::search(&traces, &causality, failures),
+        edges: edges(&own.graph),
+        problems: [
+            report.problems.clone(),
+            own.timeline.problems,
+            causality.problems(),
+        ]
+        .concat(),
         graph: report,
-        problems,
-        skew: timeline.skew,
-        adjusted: timeline.adjusted,
-        critical_path: path,
-        faults,
-        root_causes,
+        skew: own.timeline.skew,
+        adjusted: own.timeline.adjusted,
+        critical_path: own.path,
+        faults: own.faults,
     }
 }
 
@@ -179,12 +171,11 @@ struct Found<'t, 's> {
 }
 
 impl<'t, 's> Found<'t, 's> {
-    fn of(spans: &'t [Span<'s>], patterns: &Patterns, history: &History) -> Self {
-        let graph = Graph::new(spans);
+    fn new(graph: Graph<'t, 's>, faults: Vec<Fault>) -> Self {
         let timeline = Timeline::new(&graph);
         Found {
             path: critical_path(&graph, &timeline),
-            faults: detect(&graph, patterns, history),
+            faults,
             graph,
             timeline,
         }
@@ -225,28 +216,21 @@ pub fn faults_of(spans: &[Span<'_>], patterns: &Patterns, history: &History) -> 
     if suspicions.is_empty() {
         return Faults::default();
     }
-    let graph = Graph::new(spans);
-    let faults = suspicions.examine(&graph, patterns);
+    let (graph, failures) = (Graph::new(spans), OnceCell::new());
+    let faults = suspicions.examine(&graph, patterns, &failures);
     if faults.is_empty() {
         return Faults::default();
     }
-    let timeline = Timeline::new(&graph);
-    let path = critical_path(&graph, &timeline);
-    let trace = TraceFaults {
-        graph: &graph,
-        timeline: &timeline,
-        critical_path: &path,
-        faults: &faults,
-    };
     // Root cause analysis uses the causal order only to follow links.
     let causality = match spans.iter().any(|span| span.links().next().is_some()) {
         true => Causality::of(&graph),
         false => Causality::builder().build(),
     };
-    let causes = root_causes(&[trace], &causality);
+    let found = Found::new(graph, faults);
+    let causes = root_cause::search(&[found.faults()], &causality, failures);
     Faults {
         root_cause: causes.into_iter().next(),
-        faults,
+        faults: found.faults,
     }
 }
 

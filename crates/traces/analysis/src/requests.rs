@@ -8,6 +8,7 @@
 //! | RPC | the service and the method |
 //! | database | the product, the database, the collection, the operation, the procedure, the query and its parameters |
 //! | messaging | the product, the destination, the routing key and the operation |
+//! | work that is no call | the application's attributes, such as `item.id`, except those that vary between attempts |
 //!
 //! They must also be meant for the same service. An address does not show that, because a retry may go to another
 //! instance. The evidence is the span that served a call, and the callee's name: that of a service, or the host name of an
@@ -18,7 +19,7 @@ use std::borrow::Cow;
 use hashbrown::HashMap;
 use quorate_trace::wire::{Span, SpanKind};
 
-use crate::conventions::{Callee, CalleeKind, Key, Known, after_scheme};
+use crate::conventions::{Callee, CalleeKind, Key, Known, after_scheme, meaning};
 use crate::{Graph, self_time};
 
 /// The attributes that say what is asked for, besides the URL and the parameters of a query.
@@ -41,6 +42,11 @@ const ASKED: [Key; 15] = [
 ];
 
 const QUERY_PARAMETER_PREFIX: &[u8] = b"db.query.parameter.";
+
+/// Parts of the names of attributes that describe an attempt or its outcome, and not the work.
+const OF_ATTEMPT: [&str; 7] = [
+    "attempt", "retr", "thread.", "error", "duration", "_ns", "_ms",
+];
 
 /// The endings of the names of a URL's parameters that change with its signature, in lower case.
 const SIGNED_ENDINGS: [&str; 7] = [
@@ -120,8 +126,19 @@ impl<'s> Request<'s> {
         } else {
             (path, query)
         };
-        let all = span.attributes().unread();
-        let parameters = all.filter(|(key, _)| key.starts_with(QUERY_PARAMETER_PREFIX));
+        let is_work = matches!(
+            span.kind,
+            SpanKind::Internal | SpanKind::Consumer | SpanKind::Unspecified
+        );
+        let is_of_attempt = |key: &[u8]| {
+            OF_ATTEMPT
+                .iter()
+                .any(|part| String::from_utf8_lossy(key).contains(part))
+        };
+        let parameters = span.attributes().unread().filter(|(key, _)| {
+            key.starts_with(QUERY_PARAMETER_PREFIX)
+                || is_work && meaning(key).is_none() && !is_of_attempt(key)
+        });
         let parameters = parameters.map(|(key, value)| (key, value.read().to_text()));
         let mut parameters = Vec::from_iter(parameters);
         parameters.sort_unstable();

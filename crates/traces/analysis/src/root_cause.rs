@@ -2,7 +2,7 @@
 //!
 //! Every fault is a symptom that is followed down to its origin:
 //!
-//! - an error to the child that failed last, and on from there, to the span that failed although nothing
+//! - an error to [its source](crate::sources), and on from there, to the span that failed although nothing
 //!   below it did. If that is a caller that gave up waiting, on to what it was waiting for;
 //! - a long duration to the child that most of it was spent in, and on from there, to the span that spent
 //!   the time itself. If a call spent it between two services, the link and the callee are named;
@@ -31,6 +31,7 @@
 //! | start times in whole milliseconds, as from Node.js | Differences below a millisecond are neither clock skew nor an order. |
 //! | a child that overlaps its parent's end or its next sibling | It stays on the critical path if the overlap is within the clock's resolution or 2 % of its duration. |
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
 
 use quorate_trace::wire::{Span, SpanKind};
@@ -39,10 +40,11 @@ use serde::Serialize;
 
 use crate::blame::{Blame, is_latency};
 use crate::causality::is_detached;
-use crate::failures::reports_error;
+use crate::failures::{Failures, reports_error};
 use crate::faults::{Evidence, FAULTS_MAX, Fault, error_message};
 use crate::graph_report::named;
 use crate::report::{Nanos, Severity, counted, quoted};
+use crate::sources::CANDIDATES_MAX;
 use crate::{Causality, Graph, Segment, SpanRef, Timeline, attempts, conventions, latency, times};
 
 /// Maximum number of root causes reported.
@@ -83,15 +85,36 @@ pub struct RootCause {
     pub reasons: Vec<String>,
     /// The path from the outermost symptom to this span; [`PATH_MAX`] spans at most.
     pub path: Vec<SpanId>,
+    /// The other candidates, if the spans do not show that this one is the cause. The second reason then names them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub alternatives: Vec<SpanId>,
 }
 
 impl RootCause {
-    /// A one-sentence summary: the first reason, or a generic sentence if there is none.
+    fn new(span: &Span<'_>, score: f64, reasons: Vec<String>, path: Vec<SpanId>) -> Self {
+        RootCause {
+            span_id: span.span_id,
+            trace_id: span.trace_id,
+            service: quoted(span.service).into_owned(),
+            operation: quoted(span.name).into_owned(),
+            score,
+            reasons,
+            path,
+            alternatives: Vec::new(),
+        }
+    }
+
+    /// A summary: the first reason and any alternatives, or a generic sentence if there is no reason.
     pub fn sentence(&self) -> String {
-        let name = format!("`{}` of {}", self.operation, self.service);
-        match self.reasons.first() {
-            Some(reason) => reason.clone(),
-            None => format!("{name} explains the faults of this trace."),
+        match &self.reasons[..] {
+            [] => format!(
+                "`{}` of {} explains the faults of this trace.",
+                self.operation, self.service
+            ),
+            [reason, doubt, ..] if !self.alternatives.is_empty() => {
+                format!("Uncertain: {reason} {doubt}")
+            }
+            [reason, ..] => reason.clone(),
         }
     }
 }
@@ -99,10 +122,20 @@ impl RootCause {
 /// The root causes of the faults of the first trace, highest score first. The other traces are those linked
 /// with it; `causality` must cover all of them.
 pub fn root_causes(traces: &[TraceFaults<'_, '_, '_>], causality: &Causality) -> Vec<RootCause> {
+    search(traces, causality, OnceCell::new())
+}
+
+/// Like [`root_causes`], for a caller that may already have the failures of the first trace.
+pub(crate) fn search(
+    traces: &[TraceFaults<'_, '_, '_>],
+    causality: &Causality,
+    failures: OnceCell<Failures>,
+) -> Vec<RootCause> {
     let Some(first) = traces.first().filter(|trace| !trace.faults.is_empty()) else {
         return Vec::new();
     };
     let mut search = Search::new(traces, causality);
+    search.blames[0].failures = failures;
     let origins = search.origins(0);
     let (mut origins, repeated) = search.merge_attempts(first, origins);
     let all = first.faults.iter().map(weight).sum::<u32>() - repeated;
@@ -118,7 +151,7 @@ pub fn root_causes(traces: &[TraceFaults<'_, '_, '_>], causality: &Causality) ->
     origins.truncate(4 * ROOT_CAUSES_MAX);
     let mut causes: Vec<RootCause> = Vec::new();
     for origin in &origins {
-        let upstream = search.upstream(origin);
+        let alternatives = search.alternatives(origin);
         let mut cause = search.describe(first, origin);
         if let Some(orphan) = search.behind_lost_spans(origin, &origins) {
             let mut below = search.describe(first, orphan);
@@ -128,18 +161,18 @@ pub fn root_causes(traces: &[TraceFaults<'_, '_, '_>], causality: &Causality) ->
                 named(first.graph.span(origin.span))
             ));
             cause.score = origin.score * SET_OFF;
-            add(&mut causes, below);
+            add(&mut causes, below, &alternatives);
         }
-        if let Some(upstream) = upstream {
+        if let Some(upstream) = search.upstream(origin) {
             cause.reasons.push(format!(
                 "It was set off over a link by trace {}, where {} is the cause.",
                 upstream.trace_id,
                 quoted(&upstream.operation)
             ));
             cause.score = origin.score * SET_OFF;
-            add(&mut causes, upstream);
+            add(&mut causes, upstream, &alternatives);
         }
-        add(&mut causes, cause);
+        add(&mut causes, cause, &alternatives);
     }
     causes.sort_by(|one, other| other.score.total_cmp(&one.score));
     causes.truncate(ROOT_CAUSES_MAX);
@@ -149,20 +182,23 @@ pub fn root_causes(traces: &[TraceFaults<'_, '_, '_>], causality: &Causality) ->
     causes
 }
 
-fn add(causes: &mut Vec<RootCause>, cause: RootCause) {
-    let same =
-        |known: &&mut RootCause| (known.trace_id, known.span_id) == (cause.trace_id, cause.span_id);
-    match causes.iter_mut().find(same) {
-        Some(known) => {
-            known.score += cause.score;
-            for reason in cause.reasons {
-                if !known.reasons.contains(&reason) {
-                    known.reasons.push(reason);
-                }
-            }
-        }
-        None => causes.push(cause),
+fn add(causes: &mut Vec<RootCause>, mut cause: RootCause, alternatives: &[(SpanId, String)]) {
+    let id = (cause.trace_id, cause.span_id);
+    if let Some(at) = causes.iter().position(|it| (it.trace_id, it.span_id) == id) {
+        let mut known = causes.remove(at);
+        known.score += cause.score;
+        cause.reasons.retain(|it| !known.reasons.contains(it));
+        known.reasons.append(&mut cause.reasons);
+        cause = known;
     }
+    if cause.alternatives.is_empty() && !alternatives.is_empty() {
+        let (ids, names): (_, Vec<_>) = alternatives.iter().cloned().unzip();
+        let names = names.join(" or ");
+        let doubt = format!("The spans do not show whether the cause is this or {names}.");
+        cause.reasons.insert(cause.reasons.len().min(1), doubt);
+        cause.alternatives = ids;
+    }
+    causes.push(cause);
 }
 
 /// Where the faults of a trace come from, and which.
@@ -221,7 +257,7 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
     }
 
     /// The origins of all faults of a trace, by span.
-    fn origins(&mut self, trace: usize) -> Vec<Origin> {
+    fn origins(&self, trace: usize) -> Vec<Origin> {
         let faults = self.traces[trace].faults;
         let is_minor = |fault: &Fault| {
             fault.severity == Severity::Info
@@ -318,22 +354,45 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
             cause = end;
             reasons.insert(0, reason);
         }
-        let span = trace.graph.span(cause);
-        let path = blame.down(origin.top, cause);
-        RootCause {
-            span_id: span.span_id,
-            trace_id: span.trace_id,
-            service: quoted(span.service).into_owned(),
-            operation: quoted(span.name).into_owned(),
-            score: origin.score,
-            reasons,
-            path: self.ids(path.into_iter().map(|span| (origin.trace, span))),
+        let path = blame.down(origin.top, cause).into_iter();
+        let path = self.ids(path.map(|span| (origin.trace, span)));
+        RootCause::new(trace.graph.span(cause), origin.score, reasons, path)
+    }
+
+    /// The other origins that the evidence leaves for an error which `origin` may have caused, each with a description.
+    fn alternatives(&self, origin: &Origin) -> Vec<(SpanId, String)> {
+        let (graph, blame) = (self.traces[0].graph, &self.blames[0]);
+        let describe = |span: &Span<'_>| match conventions::failure(span) {
+            Some(reason) => format!("{} ({reason})", named(span)),
+            None => named(span),
+        };
+        // Spans that fail alike are one explanation.
+        let is_alike = |one: &Span<'_>, other: &Span<'_>| {
+            let key = |span: &Span<'_>| (describe(span), conventions::callee(span));
+            std::ptr::eq(one, other) || one.name == other.name && key(one) == key(other)
+        };
+        let mut found: Vec<&Span<'_>> = vec![graph.span(origin.span)];
+        for at in graph.and_above(origin.span).take_while(|_| origin.is_error) {
+            let is_passed_on = blame.failures().source(at).is_some();
+            let origins = blame.failures().rivals(at).iter().map(|rival| {
+                match *rival == at && is_passed_on {
+                    true => at,
+                    false => blame.origin_of_error(*rival),
+                }
+            });
+            if found.len() < CANDIDATES_MAX && origins.clone().any(|it| it == origin.span) {
+                for span in origins.map(|at| graph.span(at)) {
+                    if !found.iter().any(|known| is_alike(known, span)) {
+                        found.push(span);
+                    }
+                }
+            }
         }
+        Vec::from_iter(found[1..].iter().map(|span| (span.span_id, describe(span))))
     }
 
     fn ids(&self, path: impl Iterator<Item = (usize, u32)>) -> Vec<SpanId> {
-        let ids = path.map(|(trace, span)| self.traces[trace].graph.span(span).span_id);
-        let mut ids: Vec<SpanId> = ids.collect();
+        let mut ids = Vec::from_iter(path.map(|at| self.span(at).span_id));
         if ids.len() > PATH_MAX {
             ids.drain(PATH_MAX / 2..ids.len() - PATH_MAX / 2);
         }
@@ -453,7 +512,7 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
     }
 
     /// The cause that set the origin off over links, if it has a fault.
-    fn upstream(&mut self, origin: &Origin) -> Option<RootCause> {
+    fn upstream(&self, origin: &Origin) -> Option<RootCause> {
         let mut at = (origin.trace, origin.span);
         let mut path: Vec<(usize, u32)> = self.blames[0]
             .down(origin.top, origin.span)
@@ -484,45 +543,25 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
             at = (trace, cause);
             found = Some(hop);
         }
-        Some(self.describe_upstream(at, &found?, origin.score, path))
-    }
-
-    fn describe_upstream(
-        &self,
-        (trace, cause): (usize, u32),
-        hop: &Hop,
-        score: f64,
-        path: Vec<(usize, u32)>,
-    ) -> RootCause {
-        let graph = self.traces[trace].graph;
-        let span = graph.span(cause);
-        let own = self.traces[trace]
-            .faults
-            .iter()
-            .find(|own| own.span == cause);
-        let fault = own.unwrap_or(&self.traces[trace].faults[hop.fault as usize]);
-        let linked = self.traces[hop.linked.0].graph.span(hop.linked.1);
-        RootCause {
-            span_id: span.span_id,
-            trace_id: span.trace_id,
-            service: quoted(span.service).into_owned(),
-            operation: quoted(span.name).into_owned(),
-            score,
-            reasons: vec![
-                fault.message.clone(),
-                format!(
-                    "It happened before: {} has a link to {}, in trace {}.",
-                    named(linked),
-                    named(graph.span(hop.cause.1)),
-                    span.trace_id
-                ),
-            ],
-            path: self.ids(path.into_iter()),
-        }
+        let (hop, TraceFaults { graph, faults, .. }) = (found?, self.traces[at.0]);
+        let own = faults.iter().find(|own| own.span == at.1);
+        let fault = own.unwrap_or(&faults[hop.fault as usize]);
+        let (span, linked) = (graph.span(at.1), self.span(hop.linked));
+        let link = format!(
+            "It happened before: {} has a link to {}, in trace {}.",
+            named(linked),
+            named(self.span(hop.cause)),
+            span.trace_id
+        );
+        let (reasons, path) = (
+            vec![fault.message.clone(), link],
+            self.ids(path.into_iter()),
+        );
+        Some(RootCause::new(span, origin.score, reasons, path))
     }
 
     /// The nearest link at or above a span that leads to an earlier fault. Slowness does not explain an error.
-    fn hop(&mut self, effect: (usize, u32), is_error: bool) -> Option<Hop> {
+    fn hop(&self, effect: (usize, u32), is_error: bool) -> Option<Hop> {
         if self.links.is_empty() {
             return None;
         }
@@ -545,8 +584,8 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
         None
     }
 
-    fn follow(&mut self, linked: (usize, u32), cause: (usize, u32), is_error: bool) -> Option<Hop> {
-        let (trace, blame) = (&self.traces[cause.0], &mut self.blames[cause.0]);
+    fn follow(&self, linked: (usize, u32), cause: (usize, u32), is_error: bool) -> Option<Hop> {
+        let (trace, blame) = (&self.traces[cause.0], &self.blames[cause.0]);
         let faulty = blame.faulty_above(cause.1)?;
         let mut faults = (0..).zip(trace.faults);
         let (fault, found) =
@@ -565,16 +604,19 @@ impl<'a, 't, 's> Search<'a, 't, 's> {
     fn ended_before(&self, hop: &Hop, effect: (usize, u32)) -> bool {
         let adjusted =
             |(trace, span): (usize, u32)| self.traces[trace].timeline.adjusted[span as usize];
-        let span = |(trace, span): (usize, u32)| self.traces[trace].graph.span(span);
         let origin = (hop.faulty.0, hop.origin);
         // A span cannot start before the target of its link; if it seems to, its clock is at least that much behind.
         let behind = adjusted(hop.cause).0.saturating_sub(adjusted(hop.linked).0);
-        let tolerance = times::tolerance(span(origin), span(effect));
+        let tolerance = times::tolerance(self.span(origin), self.span(effect));
         adjusted(origin).1.saturating_add(tolerance) < adjusted(effect).1.saturating_add(behind)
     }
 
-    fn reference(&self, (trace, span): (usize, u32)) -> SpanRef {
-        let span = self.traces[trace].graph.span(span);
+    fn span(&self, (trace, span): (usize, u32)) -> &'t Span<'s> {
+        self.traces[trace].graph.span(span)
+    }
+
+    fn reference(&self, at: (usize, u32)) -> SpanRef {
+        let span = self.span(at);
         SpanRef {
             trace_id: span.trace_id,
             span_id: span.span_id,

@@ -1,8 +1,11 @@
 //! Retry storms: one request that was made many times, as sibling spans or by a span's own count.
 
+use std::cell::LazyCell;
+
 use hashbrown::HashSet;
 use quorate_trace::wire::{Span, SpanKind};
 
+use crate::conventions::{Key, Known};
 use crate::failures::Failures;
 use crate::faults::Evidence;
 use crate::patterns::RetryStorm;
@@ -37,13 +40,27 @@ pub(crate) fn find(
     let parents = graph.topological_order().iter().rev();
     let families = parents.map(|parent| (Some(*parent), graph.children(*parent)));
     for (parent, children) in families.chain([(None, graph.tops())]) {
-        let has_many = children.len() >= calls_min(rule) as usize
+        let has_many = children.iter().filter(|at| is_call(**at)).count()
+            >= calls_min(rule) as usize
             && children.iter().any(|at| failures.carries_error(*at));
         let is_suspect = |at: &u32| has_many && is_call(*at) || count(*at).is_some();
         let suspects = Vec::from_iter(children.iter().copied().filter(is_suspect));
         if suspects.is_empty() {
             continue;
         }
+        // HTTP clients count a redirect like a retry, but its span shows that nothing failed.
+        let redirects = LazyCell::new(|| {
+            let status = |span: &Span<'_>| Known::of(span).number(Key::HttpStatus);
+            let spans = children.iter().map(|at| graph.span(*at));
+            let redirects =
+                spans.filter(|span| matches!(status(span), Some(301..=303 | 307 | 308)));
+            Vec::from_iter(redirects.map(times::begin))
+        });
+        let without_redirects = |at: u32| {
+            let (calls, start) = (count(at)?, times::begin(graph.span(at)));
+            let calls = calls.saturating_sub(redirects.partition_point(|it| *it < start) as u32);
+            (calls >= calls_min(rule)).then_some((calls, at))
+        };
         let mut grouped = Vec::from_iter(requests::group(graph, &suspects).into_iter().zip(0..));
         // Within a group, the calls stay in the order of their start.
         grouped.sort_unstable();
@@ -56,7 +73,7 @@ pub(crate) fn find(
                 storms.push((parent, evidence));
                 continue;
             }
-            let counts = calls.iter().filter_map(|at| Some((count(*at)?, *at)));
+            let counts = calls.iter().copied().filter_map(without_redirects);
             // A job may copy its count to all its spans, so only the outermost one is reported.
             let is_new = |(calls, at): &(u32, u32)| {
                 !callers.contains(at) && parent.and_then(count) != Some(*calls)

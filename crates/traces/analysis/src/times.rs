@@ -5,6 +5,8 @@ use quorate_trace::wire::Span;
 
 const MICROSECOND_NS: u64 = 1_000;
 const MILLISECOND_NS: u64 = 1_000_000;
+/// The time that even a short span may take to react to a cancellation or a failure.
+const REACTION_NS: u64 = 10_000_000;
 /// A child that ends later than its parent by at most its duration divided by this was still awaited.
 const OVERHANG_DIVISOR: u64 = 50;
 
@@ -72,4 +74,9 @@ pub(crate) fn slack(other: &Span<'_>, child: &Span<'_>) -> u64 {
 /// Whether a span certainly began before a time of the same clock.
 pub(crate) fn starts_before(span: &Span<'_>, time: u64) -> bool {
     begin(span).saturating_add(resolution(span)) < time
+}
+
+/// Whether `delay_ns` is a plausible time to react to the end of work that has been running for `running_ns`.
+pub(crate) fn is_prompt(delay_ns: u64, running_ns: u64) -> bool {
+    delay_ns <= running_ns.max(REACTION_NS)
 }

@@ -3,8 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use quorate_analysis::{Analysis, Graph, History, Patterns, Timeline, analyse_linked, times};
-use quorate_trace::wire::{Span, StatusCode};
+use quorate_analysis::{
+    Analysis, Graph, History, Patterns, Timeline, analyse_linked, reports_error, times,
+};
+use quorate_trace::wire::Span;
 use quorate_trace::{SpanId, TraceId, Verdict};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -138,6 +140,9 @@ pub struct RootCause {
     pub score: f64,
     pub reasons: Vec<String>,
     pub path: Vec<SpanId>,
+    /// The other candidates, if the spans do not show that this one is the cause.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alternatives: Vec<SpanId>,
 }
 
 impl Report {
@@ -191,7 +196,7 @@ impl Summary {
             let span = graph.span(*at);
             let (count, errors) = services.entry(span.service).or_default();
             *count += 1;
-            *errors += u32::from(span.status == StatusCode::Error);
+            *errors += u32::from(reports_error(span));
         }
         missing.extend(
             graph

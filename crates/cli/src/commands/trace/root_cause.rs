@@ -100,7 +100,10 @@ pub(super) fn describe_root_causes(out: &mut String, report: &Report) {
         if cause.trace_id != report.summary.trace_id {
             let _ = write!(out, " of trace {}", cause.trace_id);
         }
-        let _ = writeln!(out, " ({percent}%)");
+        let _ = match cause.alternatives.is_empty() {
+            true => writeln!(out, " ({percent}%)"),
+            false => writeln!(out, " ({percent}%, uncertain)"),
+        };
         for reason in &cause.reasons {
             let _ = writeln!(out, "     {}", plain(reason));
         }

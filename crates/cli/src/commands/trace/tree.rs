@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write;
 
-use quorate_analysis::{Graph, Timeline, conventions, times};
+use quorate_analysis::{Graph, Timeline, conventions, reports_error, times};
 use quorate_trace::SpanId;
-use quorate_trace::wire::{Attributes, Span, SpanKind, StatusCode, Value};
+use quorate_trace::wire::{Attributes, Span, SpanKind, Value};
 
 use super::print::{Took, plain};
 
@@ -141,13 +141,13 @@ impl Tree<'_, '_> {
         };
         let took = Took(times::duration(span));
         let critical = mark(self.critical.contains(&span.span_id), '*');
-        let failed = mark(span.status == StatusCode::Error, '!');
+        let failed = mark(reports_error(span), '!');
         let (name, service) = (plain(span.name), plain(span.service));
         let _ = write!(
             out,
             "{at:>10} {took:>10} {critical}{failed}  {lead}{name}  ({service})"
         );
-        if span.status == StatusCode::Error {
+        if reports_error(span) {
             // The analysis shortens long messages, so the status is printed from the span.
             let status = Some(span.status_message().to_owned()).filter(|it| !it.is_empty());
             let _ = match status.or_else(|| conventions::failure(span)) {

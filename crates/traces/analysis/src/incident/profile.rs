@@ -227,7 +227,8 @@ impl Profile {
             critical_path: &[],
             faults: &[],
         };
-        let mut blame = Blame::new(&found).with_failures(failures);
+        let mut blame = Blame::new(&found);
+        blame.failures = failures.into();
         // Each chain of propagation is followed once, from its outermost failure.
         let mut is_followed = vec![false; graph.spans().len()];
         for at in graph.topological_order().iter().copied() {

@@ -98,7 +98,6 @@ fn each_namespace_has_its_own_baseline() {
     let slow = (0..200).map(|_| seal(&mut history, &live) + seal(&mut history, &staging));
     assert_eq!(slow.sum::<usize>(), 0);
     assert_eq!(seal(&mut history, &one_span("live", 2_000)), 1);
-    assert!(history.percentile("shop", "GET /", SpanKind::Server, 0.9) > Some(1_000 * MS));
 }
 
 #[test]
@@ -114,6 +113,10 @@ fn a_service_with_many_names_leaves_room_for_later_services() {
         );
     }
     seal(&mut history, &noisy.batch());
+    let first = one_span("", 60_000);
+    let rule = Patterns::default().history;
+    let verdict = history.judge(&views(&first)[0], &rule);
+    assert_eq!(verdict, None, "the other service's spans are no baseline");
     seal(&mut history, &spans(200, 0, 1, 20));
     assert_eq!(seal(&mut history, &one_span("", 2_000)), 1);
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod attempts;
+mod evidence;
 mod ids;
 mod incident;
 mod instrumentation;

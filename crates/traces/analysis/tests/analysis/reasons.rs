@@ -26,7 +26,8 @@ fn request(cache: (u64, u64), orders: (u64, u64)) -> Trace {
 }
 
 fn failed(mut trace: Trace, code: &str, message: &str) -> Trace {
-    trace.fail(&[1, 2], "connection refused");
+    trace.fail(&[1], "");
+    trace.fail(&[2], "connection refused");
     trace.fail(&[3], message);
     trace.get(3).attributes = attributes(code);
     trace
@@ -37,7 +38,6 @@ fn a_code_outranks_the_word_cancelled() {
     for (code, cause) in [
         ("rpc.status_code=INTERNAL", 3),
         ("http.response.status_code=409", 3),
-        ("db.response.status_code=42703", 3),
         ("error.type=INTERNAL", 3),
         ("error.type=500", 3),
         ("error.type=cancelled http.response.status_code=409", 3),
@@ -47,16 +47,22 @@ fn a_code_outranks_the_word_cancelled() {
         ("http.response.status_code=200", 2),
         ("", 2),
     ] {
-        let message = "column cancelled_at does not exist";
-        let trace = failed(request((5, 90), (5, 95)), code, message);
+        let trace = failed(request((5, 90), (5, 95)), code, "order 17 is cancelled");
         assert_eq!(first_cause(&trace).span_id, id(cause), "{code}");
     }
+    let message = "column cancelled_at does not exist";
+    let trace = failed(
+        request((5, 90), (5, 95)),
+        "db.response.status_code=42703",
+        message,
+    );
+    assert_eq!(first_cause(&trace).span_id, id(3));
 }
 
 #[test]
 fn a_call_with_only_the_word_cancelled_can_cancel_its_sibling() {
     let mut trace = failed(request((5, 90), (5, 95)), "rpc.status_code=CANCELLED", "");
-    trace.fail(&[2], "column cancelled_at does not exist");
+    trace.fail(&[2], "order 17 is cancelled");
     assert_eq!(first_cause(&trace).span_id, id(2));
 }
 

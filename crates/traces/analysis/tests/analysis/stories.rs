@@ -652,17 +652,13 @@ fn the_page_gets_the_shapes_it_reads() {
 }
 
 #[test]
-fn a_history_survives_being_saved_and_joined() {
+fn a_history_survives_being_saved() {
     let batch = checkout(26).batch();
     let history = history_of(&batch);
     let saved = serde_json::to_string(&history).unwrap();
-    let mut restored: History = serde_json::from_str(&saved).unwrap();
+    let restored: History = serde_json::from_str(&saved).unwrap();
     assert_eq!(serde_json::to_string(&restored).unwrap(), saved);
-    let median = |history: &History| history.percentile("payment", "Charge", SpanKind::Server, 0.5);
-    assert_eq!(median(&restored), median(&history));
-    restored.merge(&history);
     assert_eq!(restored.operations(), 14);
-    assert_eq!(median(&restored), median(&history));
 }
 
 #[test]
@@ -688,7 +684,7 @@ fn a_history_is_limited_whatever_names_there_are() {
     assert_eq!(history.operations(), 10);
     let spans = views(&batch);
     let slow = history.judge(&spans[100], &Patterns::default().history);
-    assert!(slow.unwrap().ratio > 50.0, "judged by what the others take");
+    assert_eq!(slow, None, "other operations are no baseline");
 }
 
 #[test]
