@@ -16,7 +16,7 @@
 use crate::room::Rooms;
 use crate::{Faults, GroupId};
 use parking_lot::Mutex;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -244,7 +244,7 @@ impl Reserve {
             Ok(file) => {
                 self.bytes = file.metadata().map_or(0, |metadata| match is_simulated {
                     true => metadata.len(),
-                    false => metadata.len().min(metadata.blocks() * 512),
+                    false => occupied_bytes(&metadata),
                 });
                 self.file = Some(file);
             }
@@ -269,14 +269,7 @@ impl Reserve {
         let allocated = match faults {
             Some(faults) if faults.take(bytes - self.bytes) => file.set_len(bytes),
             Some(_) => Err(io::ErrorKind::StorageFull.into()),
-            None => {
-                let no_flags = rustix::fs::FallocateFlags::empty();
-                let allocated = rustix::fs::fallocate(file, no_flags, 0, bytes);
-                // A power failure would otherwise give the space to whichever program writes first after it.
-                allocated
-                    .map_err(io::Error::from)
-                    .and_then(|()| file.sync_all())
-            }
+            None => allocate_blocks(file, bytes),
         };
         match allocated {
             Ok(()) => self.bytes = bytes,
@@ -306,6 +299,23 @@ impl Reserve {
         self.bytes = 0;
         true
     }
+}
+
+/// Makes `file` occupy `bytes` of the disk.
+fn allocate_blocks(file: &File, bytes: u64) -> io::Result<()> {
+    rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes)?;
+    // A power failure would otherwise give the space to whichever program writes first after it.
+    file.sync_all()?;
+    // On ZFS, `fallocate` succeeds and only sets the length (openzfs/zfs#10408).
+    if occupied_bytes(&file.metadata()?) < bytes {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
+    Ok(())
+}
+
+/// The length of a file without its holes.
+fn occupied_bytes(metadata: &Metadata) -> u64 {
+    metadata.len().min(metadata.blocks() * 512)
 }
 
 /// The size of the disk under `dir`; without a limit if it does not say.

@@ -161,6 +161,21 @@ fn a_sparse_reserve_is_allocated_again_as_soon_as_there_is_space() {
     }
 }
 
+/// Like ZFS, a simulated disk without a limit answers `fallocate` with a sparse file.
+#[uses_simulation]
+#[test]
+fn a_reserve_without_blocks_is_not_kept() {
+    simulate(1, || {
+        let (host, temp) = (Host::named("node"), tempfile::tempdir().unwrap());
+        let open = || {
+            let disk = quorate_storage::Disk::real();
+            quorate_storage::RecordLog::open(temp.path(), Options::default(), disk).unwrap()
+        };
+        let log = host.run(open);
+        assert_eq!((reserved(temp.path()), log.shortage()), (0, None));
+    });
+}
+
 #[test]
 fn a_log_that_waits_for_space_can_be_closed() {
     let temp = tempfile::tempdir().unwrap();
