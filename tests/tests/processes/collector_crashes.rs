@@ -204,3 +204,17 @@ async fn a_failed_sync_of_an_exports_queue_loses_no_trace() {
     let is_of_queue = |line: &str| line.contains("forward/queue") && line.contains("os error 5");
     assert!(log.lines().any(is_of_queue), "{log}");
 }
+
+#[simulated]
+async fn a_trace_is_not_stored_before_the_queue_of_an_export_has_it() {
+    let backend = Collector::start().await;
+    let sections = format!("[forward]\nendpoint = 'http://{}'\n", backend.grpc);
+    let collector = Collector::with(&sections).await;
+    let request = spans::request("shop", vec![spans::span(1, 1, 0)]);
+    assert_eq!(collector.send(&request).unwrap(), 200);
+    collector.host().slow_disk(Duration::MAX);
+    collector.says("the queue of [forward] has waited").await;
+    collector.host().slow_disk(Duration::ZERO);
+    collector.sealed(&spans::hex(1)).await;
+    backend.sealed(&spans::hex(1)).await;
+}

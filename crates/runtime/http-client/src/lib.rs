@@ -155,12 +155,10 @@ impl HttpClient {
                 true => HttpError::Unreachable(innermost(&error)),
                 false => HttpError::Connection(innermost(&error)),
             })?;
-            let retry_after = answer.headers().get(header::RETRY_AFTER);
-            let retry_after = retry_after.and_then(|value| delay(value.to_str().ok()?));
             let (parts, body) = answer.into_parts();
             let head = Answer {
                 status: parts.status,
-                retry_after,
+                retry_after: retry_after(&parts.headers),
                 headers: parts.headers,
                 body: Bytes::new(),
             };
@@ -169,8 +167,9 @@ impl HttpClient {
     }
 }
 
-/// Parses `Retry-After`: seconds, or a date (RFC 9110, section 10.2.3).
-fn delay(text: &str) -> Option<Duration> {
+/// The delay in a response's `Retry-After`, which has seconds or a date (RFC 9110, section 10.2.3). The delay has no upper limit.
+pub fn retry_after(headers: &http::HeaderMap) -> Option<Duration> {
+    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
     text.parse().map(Duration::from_secs).ok().or_else(|| {
         let date = httpdate::parse_http_date(text).ok()?;
         Some(date.duration_since(SystemTime::now()).unwrap_or_default())

@@ -156,12 +156,12 @@ pub trait Collector: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The error of `put`.
+    /// The error of an export's queue, or of `put`.
     fn export(
         &self,
         fragments: &[Fragment],
         put: &mut dyn FnMut() -> Result<(), StoreError>,
-    ) -> Result<(), StoreError>;
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
     /// The present load of this node. It is asked for several times a second, and must not block.
     fn load(&self) -> Load;

@@ -108,7 +108,7 @@ async fn store(
         let mut put = || shared.traces.merge(&prepared, ledger, None);
         match is_owner {
             true => shared.collector.export(prepared.fragments(), &mut put),
-            false => put(),
+            false => Ok(put()?),
         }
     });
     stored.await.map_err(CallError::new)

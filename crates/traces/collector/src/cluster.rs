@@ -119,7 +119,7 @@ impl quorate_cluster::Collector for Node {
         &self,
         fragments: &[Fragment],
         put: &mut dyn FnMut() -> Result<(), StoreError>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let pipeline = self.0.upgrade().ok_or(StoreError::Stopped)?;
         if let Some(cluster) = pipeline.cluster.get() {
             barrier::respect_barrier(cluster, &pipeline.exports);

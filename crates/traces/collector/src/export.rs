@@ -1,12 +1,12 @@
 //! Export of kept traces to another backend and to an archive.
 //!
-//! The store never waits for an export. Each export has a queue on disk. A trace that does not fit is read from the
+//! The store never waits for a destination, only for each export's queue on disk. A trace that does not fit is read from the
 //! store when its turn comes, and is lost to the export only if it has expired by then.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::error::Error;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,11 +22,11 @@ use quorate_trace_store::{Fragment, StoreError, TraceStore};
 
 use crate::region::{Region, own_spans};
 
-/// How long a queue's disk may take before traces are sealed without waiting for it.
+/// How long a sealer waits for a queue's disk before it returns its traces to assembly. A stop must not wait for a full disk.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long, once it has taken longer.
-const SHORT_SYNC_TIMEOUT: Duration = Duration::from_millis(100);
+const FORWARD: &str = "forward";
+const ARCHIVE: &str = "archive";
 
 const HOUR_SECONDS: u64 = 3600;
 
@@ -49,9 +49,9 @@ type Revision = (TraceId, u32);
 pub struct Exports {
     /// If the collector is in a region, it exports only the spans of its own clients.
     region: Option<Arc<Region>>,
-    forwarder: Option<Export<Forwarder>>,
+    forwarder: Option<Forwarder>,
     #[cfg(feature = "parquet")]
-    archive: Option<Export<Archive>>,
+    archive: Option<Archive>,
     /// Revisions that the exports have and the store has not taken yet, each with its number of spans: more may arrive
     /// between two attempts to seal. No more entries than there are open traces.
     offered: Mutex<HashMap<Revision, usize>>,
@@ -63,14 +63,16 @@ pub struct Exports {
 /// Held for reading from an offer until its traces are stored.
 type Sealing = RwLock<()>;
 
-/// One export, and what went wrong with its queue.
-struct Export<E> {
-    to: E,
-    name: &'static str,
-    /// The queue's disk is slow.
-    is_late: AtomicBool,
-    /// Traces that the export never got.
-    missed: AtomicU64,
+/// Why traces are not safe in the queue of an export. They must not be stored yet, or the export could miss them.
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    #[error("the queue of [{name}] takes no traces: {source}")]
+    Refused {
+        name: &'static str,
+        source: OfferError,
+    },
+    #[error("the queue of [{name}] has waited for the disk for more than {SYNC_TIMEOUT:?}")]
+    Slow { name: &'static str },
 }
 
 /// The state of an export, for readiness and metrics.
@@ -112,18 +114,18 @@ impl Exports {
 
     /// Sends what is kept to another backend, too.
     pub(crate) fn forward_to(&mut self, forwarder: Forwarder) {
-        self.forwarder = Some(Export::new(forwarder, "forward"));
+        self.forwarder = Some(forwarder);
     }
 
     /// Writes what is kept to Parquet files, too.
     #[cfg(feature = "parquet")]
     pub(crate) fn archive_in(&mut self, archive: Archive) {
-        self.archive = Some(Export::new(archive, "archive"));
+        self.archive = Some(archive);
     }
 
     /// Takes what is kept of these revisions, before they are stored: after a crash between the two they are exported twice,
-    /// never not at all. If a queue has stopped, they must not be stored, so that they are offered again after the restart.
-    pub(crate) fn offer(&self, fragments: &[Fragment]) -> Result<Offered<'_>, StoreError> {
+    /// never not at all. After an error they must not be stored, so that they stay in the log and are offered again.
+    pub(crate) fn offer(&self, fragments: &[Fragment]) -> Result<Offered<'_>, ExportError> {
         let sealing = self.sealing.read();
         let new = self.not_offered(fragments);
         let own = match &self.region {
@@ -138,6 +140,14 @@ impl Exports {
         }
         let revisions = new.iter().map(|new| (revision(new), new.ids.len()));
         self.offered.lock().extend(revisions);
+        // Revisions of an earlier attempt may still be waiting for the disk too.
+        if let Some(forwarder) = &self.forwarder {
+            wait_until_durable(FORWARD, forwarder.synced())?;
+        }
+        #[cfg(feature = "parquet")]
+        if let Some(archive) = &self.archive {
+            wait_until_durable(ARCHIVE, archive.synced())?;
+        }
         Ok(Offered {
             exports: self,
             kept: fragments.iter().map(revision).collect(),
@@ -155,23 +165,20 @@ impl Exports {
         fragments.iter().filter(is_new).collect()
     }
 
-    fn forward(&self, new: &[&Fragment]) -> Result<(), StoreError> {
+    fn forward(&self, new: &[&Fragment]) -> Result<(), ExportError> {
         let Some(forwarder) = &self.forwarder else {
             return Ok(());
         };
         let traces: Vec<Bytes> = new.iter().map(|fragment| fragment.spans.clone()).collect();
-        forwarder.take(
-            new.len(),
-            |forwarder| forwarder.offer(&traces),
-            |forwarder| {
-                let references: Vec<_> = new.iter().map(|fragment| reference(fragment)).collect();
-                forwarder.refer(&references)
-            },
-        )
+        let offered = forwarder.offer(&traces).or_else(|_| {
+            let references: Vec<_> = new.iter().map(|fragment| reference(fragment)).collect();
+            forwarder.refer(&references)
+        });
+        offered.map(drop).map_err(refused_by(FORWARD))
     }
 
     #[cfg(feature = "parquet")]
-    fn archive(&self, new: &[&Fragment]) -> Result<(), StoreError> {
+    fn archive(&self, new: &[&Fragment]) -> Result<(), ExportError> {
         let Some(archive) = &self.archive else {
             return Ok(());
         };
@@ -184,65 +191,62 @@ impl Exports {
             sealed_at,
         };
         let traces: Vec<Sealed> = new.iter().map(sealed).collect();
-        archive.take(
-            new.len(),
-            |archive| archive.offer(&traces),
-            |archive| {
-                let references = new.iter().map(|fragment| reference(fragment));
-                let traces: Vec<_> = traces.iter().cloned().zip(references).collect();
-                archive.refer(&traces)
-            },
-        )
+        let offered = archive.offer(&traces).or_else(|_| {
+            let references = new.iter().map(|fragment| reference(fragment));
+            let traces: Vec<_> = traces.iter().cloned().zip(references).collect();
+            archive.refer(&traces)
+        });
+        offered.map(drop).map_err(refused_by(ARCHIVE))
     }
 
     /// The forwarder's statistics.
     pub(crate) fn forward_figures(&self) -> Option<forward::Figures> {
-        self.forwarder.as_ref().map(|export| export.to.figures())
+        self.forwarder.as_ref().map(Forwarder::figures)
     }
 
     /// Bytes of traces that are in no finished file.
     pub(crate) fn archive_waiting_bytes(&self) -> u64 {
         #[cfg(feature = "parquet")]
         if let Some(archive) = &self.archive {
-            return archive.to.figures().queued_bytes;
+            return archive.figures().queued_bytes;
         }
         0
     }
 
     pub(crate) fn has_damaged_queue(&self) -> bool {
         #[cfg(feature = "parquet")]
-        if self.archive.as_ref().is_some_and(|it| it.to.is_damaged()) {
+        if self.archive.as_ref().is_some_and(Archive::is_damaged) {
             return true;
         }
-        self.forwarder.as_ref().is_some_and(|it| it.to.is_damaged())
+        self.forwarder.as_ref().is_some_and(Forwarder::is_damaged)
     }
 
     /// Deletes the queues' files of exported traces.
     pub(crate) fn delete_exported(&self) {
         #[cfg(feature = "parquet")]
-        self.archive.iter().for_each(|it| it.to.delete_exported());
-        self.forwarder.iter().for_each(|it| it.to.delete_exported());
+        self.archive.iter().for_each(Archive::delete_exported);
+        self.forwarder.iter().for_each(Forwarder::delete_exported);
     }
 
     /// The state of each export.
     pub(crate) fn states(&self) -> Vec<State> {
         let mut states = Vec::new();
         if let Some(export) = &self.forwarder {
-            let figures = export.to.figures();
+            let figures = export.figures();
             states.push(State {
-                name: export.name,
+                name: FORWARD,
                 stored_traces: figures.stored_traces,
-                lost_traces: figures.expired_traces + export.missed.load(Ordering::Relaxed),
+                lost_traces: figures.expired_traces,
                 problem: figures.problem,
             });
         }
         #[cfg(feature = "parquet")]
         if let Some(export) = &self.archive {
-            let figures = export.to.figures();
+            let figures = export.figures();
             states.push(State {
-                name: export.name,
+                name: ARCHIVE,
                 stored_traces: figures.stored_traces,
-                lost_traces: figures.expired_traces + export.missed.load(Ordering::Relaxed),
+                lost_traces: figures.expired_traces,
                 problem: figures.problem,
             });
         }
@@ -267,9 +271,9 @@ impl Exports {
 
     /// Waits until the task of an export has panicked.
     pub(crate) async fn failed(&self) -> quorate_process::task::TaskFailure {
-        let forward = async { Some(self.forwarder.as_ref()?.to.tasks().failed().await) };
+        let forward = async { Some(self.forwarder.as_ref()?.tasks().failed().await) };
         #[cfg(feature = "parquet")]
-        let archive = async { Some(self.archive.as_ref()?.to.tasks().failed().await) };
+        let archive = async { Some(self.archive.as_ref()?.tasks().failed().await) };
         #[cfg(not(feature = "parquet"))]
         let archive = async { None };
         tokio::select! {
@@ -288,13 +292,13 @@ impl Exports {
     pub(crate) async fn flush_archive(&self) {
         #[cfg(feature = "parquet")]
         if let Some(archive) = &self.archive {
-            archive.to.flush().await;
+            archive.flush().await;
         }
     }
 
     /// The traces that will never be archived, since the start.
     pub(crate) fn lost_to_archive(&self) -> u64 {
-        let archive = self.states().into_iter().find(|it| it.name == "archive");
+        let archive = self.states().into_iter().find(|it| it.name == ARCHIVE);
         archive.map_or(0, |archive| archive.lost_traces)
     }
 
@@ -311,58 +315,25 @@ impl Exports {
                 [] => ("_SUCCESS", String::new()),
                 _ => ("_PARTIAL", format!("{{\"lostNodes\": {lost:?}}}\n")),
             };
-            archive
-                .to
-                .mark(start_of(hour), name, content.into())
-                .await?;
+            archive.mark(start_of(hour), name, content.into()).await?;
             tracing::info!(hour, name, "marked an hour of the archive");
         }
         Ok(())
     }
 }
 
-impl<E> Export<E> {
-    fn new(to: E, name: &'static str) -> Self {
-        Export {
-            to,
-            name,
-            is_late: AtomicBool::new(false),
-            missed: AtomicU64::new(0),
-        }
-    }
+fn refused_by(name: &'static str) -> impl Fn(OfferError) -> ExportError {
+    move |source| ExportError::Refused { name, source }
+}
 
-    /// Has the export take traces, or references to them if it has no room, and waits a while until they survive a crash.
-    fn take(
-        &self,
-        traces: usize,
-        offer: impl FnOnce(&E) -> Result<Durable, OfferError>,
-        refer: impl FnOnce(&E) -> Result<Durable, OfferError>,
-    ) -> Result<(), StoreError> {
-        let (name, was_late) = (self.name, self.is_late.load(Ordering::Relaxed));
-        let max_wait = if was_late {
-            SHORT_SYNC_TIMEOUT
-        } else {
-            SYNC_TIMEOUT
-        };
-        let taken = offer(&self.to).or_else(|_| refer(&self.to));
-        match taken.and_then(|durable| durable.wait_for(max_wait)) {
-            Ok(in_time) => {
-                self.is_late.store(!in_time, Ordering::Relaxed);
-                if !in_time && !was_late {
-                    tracing::warn!(
-                        name,
-                        "the disk of an export's queue is slow: a crash may lose traces to the export"
-                    );
-                }
-            }
-            Err(OfferError::Stopped) => return Err(StoreError::Stopped),
-            Err(error) => {
-                if self.missed.fetch_add(traces as u64, Ordering::Relaxed) == 0 {
-                    tracing::error!(name, %error, "cannot queue traces for an export; they are in the store only");
-                }
-            }
-        }
-        Ok(())
+fn wait_until_durable(
+    name: &'static str,
+    synced: Result<Durable, OfferError>,
+) -> Result<(), ExportError> {
+    let is_durable = synced.and_then(|durable| durable.wait_for(SYNC_TIMEOUT));
+    match is_durable.map_err(refused_by(name))? {
+        true => Ok(()),
+        false => Err(ExportError::Slow { name }),
     }
 }
 

@@ -38,10 +38,10 @@ fn own(pipeline: &Pipeline) -> Vec<Reported> {
         let text = format!("requests with spans are refused for good; {failing}");
         findings.push(Finding::new(REFUSED_SPANS, Notice, text));
     }
-    if pipeline.intake.is_at_connection_limit() {
-        let limit = pipeline.config.intake.connections;
+    let limit = pipeline.config.intake.connections;
+    if pipeline.intake.open_connections() >= limit as u64 {
         let text = format!(
-            "new connections wait without an answer, because the limit of {limit} is reached; raise intake.connections"
+            "new connections are refused, because the limit of {limit} is reached; raise intake.connections"
         );
         findings.push(Finding::new("connections", Critical, text));
     }

@@ -142,7 +142,7 @@ fn exports(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
     metric(
         "lost_traces_total",
         "counter",
-        "Traces that were not exported, because they had expired or the queue was full",
+        "Traces that were not exported, because they had expired while the queue was full",
         |state| state.lost_traces,
     )
 }

@@ -32,6 +32,7 @@ use quorate_trace::{SpanKey, TraceId, Verdict};
 use quorate_trace_store::{Fragment, Known, Preparer, StoreError};
 
 use crate::earlier::{Amendment, Earlier, needs_spans};
+use crate::export::ExportError;
 use crate::held::{Part, copied_out};
 use crate::lane::{Lane, SpanLog};
 use crate::metrics::count;
@@ -92,15 +93,17 @@ fn has_ample_memory(pipeline: &Pipeline) -> bool {
 
 /// Why revisions were not stored.
 #[derive(Debug, thiserror::Error)]
-enum SealError {
+pub enum SealError {
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    Export(#[from] ExportError),
     #[error(transparent)]
     Closed(#[from] Closed),
 }
 
 /// Seals what is due in all lanes; returns how many traces were looked at.
-pub fn round(pipeline: &Arc<Pipeline>) -> Result<usize, StoreError> {
+pub fn round(pipeline: &Arc<Pipeline>) -> Result<usize, SealError> {
     let lanes = pipeline.assembly.all();
     let begun = pipeline.now();
     if requests_waste_memory(pipeline) {
@@ -136,9 +139,9 @@ pub fn round(pipeline: &Arc<Pipeline>) -> Result<usize, StoreError> {
         }
         match seal(pipeline, lane, with_earlier_revisions(pipeline, lane, due)) {
             Ok(traces) => looked_at += traces,
-            Err(SealError::Store(error)) => return Err(error),
             // The ledger's successors seal these traces.
             Err(SealError::Closed(_)) => {}
+            Err(error) => return Err(error),
         }
     }
     if !is_behind {

@@ -404,11 +404,18 @@ impl Archive {
     ///
     /// # Errors
     ///
-    /// If there is no room even for them, or the archive was closed.
+    /// If the archive was closed.
     pub fn refer(&self, traces: &[(Sealed, Reference)]) -> Result<Durable, OfferError> {
         let record =
             |(trace, reference): &(Sealed, Reference)| Entry::reference(trace.sealing(), reference);
-        self.queue.refer(traces.iter().map(record).collect())
+        self.queue
+            .offer_beyond_limit(traces.iter().map(record).collect())
+    }
+
+    /// A handle to wait until all earlier offers are durable.
+    #[doc(hidden)]
+    pub fn synced(&self) -> Result<Durable, OfferError> {
+        self.queue.synced()
     }
 
     /// Finishes the open file early, and returns when all traces that were offered before this call are in the object

@@ -14,9 +14,9 @@
 //!   holds some megabytes of the queue; the rest is read back from the disk when its turn comes.
 //! - **No more than the backend can take.** After a time-out request size and concurrency are halved; they grow again
 //!   when responses are fast. A single span that times out gets more time.
-//! - **No poison messages.** A trace that the backend refuses for its content would be refused on every retry. A
-//!   request that is refused is cut in halves until the trace at fault is alone; that one is *set aside*: counted, and
-//!   written to the directory `refused`, as an OTLP message in a file, with the oldest files removed beyond
+//! - **Only its own content makes a trace be given up.** A request that is refused is cut in halves until a trace is alone. That
+//!   trace is retried apart from the others. If the backend keeps refusing it while it accepts other requests, the trace is *set
+//!   aside*: counted, and written to the directory `refused`, as an OTLP message in a file, with the oldest files removed beyond
 //!   [`Config::refused_bytes`].
 //!
 //! # Handling of responses
@@ -24,18 +24,18 @@
 //! | gRPC | HTTP | then |
 //! |---|---|---|
 //! | OK | 2xx | taken; spans that a partial success rejects are counted and not sent again |
-//! | UNAVAILABLE, ABORTED, DATA_LOSS, RESOURCE_EXHAUSTED with RetryInfo | 429, 502, 503 | tried again, after what RetryInfo or Retry-After says at the earliest |
+//! | UNAVAILABLE, ABORTED, DATA_LOSS, RESOURCE_EXHAUSTED with RetryInfo | 429, 502, 503, and others with Retry-After | tried again; no request is sent before the time that the backend names, up to an hour |
 //! | CANCELLED, DEADLINE_EXCEEDED | 408, 504 | likewise, in smaller requests |
 //! | no answer in time, or the connection ends before it | likewise | tried again, in smaller requests |
 //! | no connection | likewise | tried again |
-//! | UNAUTHENTICATED, PERMISSION_DENIED, NOT_FOUND, UNIMPLEMENTED | 401, 403, 404, 405, 407, 501, 3xx | tried again, after the longest pause |
-//! | UNKNOWN, INTERNAL | other 5xx | tried again some times, then refused |
-//! | all others, RESOURCE_EXHAUSTED without RetryInfo | other 4xx | refused |
+//! | UNAUTHENTICATED, NOT_FOUND, UNIMPLEMENTED | 401, 404, 405, 407, 415, 501, 3xx | tried again, after the longest pause |
+//! | INVALID_ARGUMENT | 400, 422 | refused; an accepted request without spans also counts as evidence against the trace |
+//! | OUT_OF_RANGE | 413 | likewise, after a long trace has been split |
+//! | RESOURCE_EXHAUSTED without RetryInfo | | refused, after a long trace has been split |
+//! | all others | all others | refused |
 //!
-//! This is the table of the OTLP specification ("Failures" and "Retryable response codes") with three differences. An
-//! authorization failure or a wrong path says nothing about the data, so the request is retried until the configuration
-//! is fixed. An internal error may be transient. gRPC libraries return OUT_OF_RANGE for a message that is too long: a
-//! retry would fail again, but half of the message may succeed.
+//! The OTLP specification ("Failures") drops the data in the last five rows. But a backend's state or configuration can cause each
+//! of these statuses, so the forwarder asks for evidence first.
 
 mod answer;
 mod client;
@@ -45,14 +45,16 @@ mod part;
 mod refused;
 mod relay;
 mod sender;
+mod suspects;
 
 use quorate_process::backoff::Backoff;
 use quorate_process::task::Tasks;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -60,6 +62,7 @@ use client::Client;
 use pace::Pace;
 use refused::Refused;
 use sender::{Counters, Sender};
+use suspects::Suspects;
 
 use crate::queue::Queue;
 use crate::reference::{Nothing, Reference, Source};
@@ -99,7 +102,8 @@ pub struct Config {
     /// A request is no longer than this, unless a single span is. 1 MiB by default; less while the backend is too
     /// slow for it.
     pub request_bytes: usize,
-    /// Maximum number of requests in flight. 4 by default; fewer while the backend is too slow for it.
+    /// Maximum number of requests in flight. 4 by default; fewer while the backend is too slow for it. Retries of
+    /// refused traces have as many again.
     pub requests: usize,
     /// Timeout of a request. 10 s by default; extended when a request with a single span times out.
     pub timeout: Duration,
@@ -244,6 +248,10 @@ impl Forwarder {
         let counters = Arc::new(Counters::default());
         let (stop, stopped) = watch::channel(false);
         let (request_bytes, timeout) = (config.request_bytes, config.timeout);
+        let backoff = Backoff {
+            first: config.first_pause,
+            longest: config.longest_pause,
+        };
         let sender = Sender {
             queue: Arc::clone(&queue),
             counters: Arc::clone(&counters),
@@ -251,10 +259,9 @@ impl Forwarder {
             refused,
             source,
             pace: Pace::new(&config),
-            backoff: Backoff {
-                first: config.first_pause,
-                longest: config.longest_pause,
-            },
+            suspects: Suspects::new(config.requests, backoff),
+            not_before: Mutex::new(Instant::now()),
+            backoff,
             config,
             stopped,
         };
@@ -294,11 +301,17 @@ impl Forwarder {
     ///
     /// # Errors
     ///
-    /// If there is no room even for them, or the forwarder has stopped.
+    /// If the forwarder has stopped.
     pub fn refer(&self, traces: &[Reference]) -> Result<Durable, OfferError> {
         let record = |reference: &Reference| [&[REFERENCE][..], &reference.encode()].concat();
         let records = traces.iter().map(|reference| record(reference).into());
-        self.queue.refer(records.collect())
+        self.queue.offer_beyond_limit(records.collect())
+    }
+
+    /// A handle to wait until all earlier offers are durable.
+    #[doc(hidden)]
+    pub fn synced(&self) -> Result<Durable, OfferError> {
+        self.queue.synced()
     }
 
     /// Whether a read has found that waiting traces are damaged. The export cannot get past them.

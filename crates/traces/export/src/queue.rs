@@ -27,9 +27,6 @@ const WINDOW_BYTES: usize = 8 << 20;
 /// A batch is not made longer than this, so that the window is filled in small steps.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// References may take an eighth of the queue's limit besides, and at least this.
-const REFERENCES_BYTES: u64 = 1 << 20;
-
 /// The reason why an offer was refused. None of its traces was enqueued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -106,8 +103,8 @@ struct State {
 struct Batch {
     number: u64,
     records: Vec<Bytes>,
-    /// Told when it is durable, if somebody asked.
-    tell: Option<mpsc::Sender<()>>,
+    /// Notified when the batch is durable.
+    waiters: Vec<mpsc::Sender<()>>,
 }
 
 #[derive(Debug)]
@@ -136,13 +133,17 @@ impl Durable {
     }
 
     /// As [`Durable::wait`], with a timeout. Returns whether the traces are durable by then; if not, the write
-    /// continues.
+    /// continues, and the call may be repeated.
     ///
     /// # Errors
     ///
     /// As [`Durable::wait`].
-    pub fn wait_for(self, max_wait: Duration) -> Result<bool, OfferError> {
-        match self.0.map(|durable| durable.recv_timeout(max_wait)) {
+    pub fn wait_for(&self, max_wait: Duration) -> Result<bool, OfferError> {
+        match self
+            .0
+            .as_ref()
+            .map(|durable| durable.recv_timeout(max_wait))
+        {
             None | Some(Ok(())) => Ok(true),
             Some(Err(RecvTimeoutError::Timeout)) => Ok(false),
             Some(Err(RecvTimeoutError::Disconnected)) => Err(OfferError::Stopped),
@@ -230,24 +231,16 @@ impl Queue {
         self.append_all(&log, &mut state, records)
     }
 
-    /// Takes references, which still have room when the queue is full.
-    pub(crate) fn refer(&self, references: Vec<Bytes>) -> Result<Durable, OfferError> {
-        let bytes: u64 = references.iter().map(|record| record.len() as u64).sum();
+    /// Takes records although the queue may be full: references, records of our own, and traces that change their place.
+    pub(crate) fn offer_beyond_limit(&self, records: Vec<Bytes>) -> Result<Durable, OfferError> {
         let log = self.log.lock().clone().ok_or(OfferError::Stopped)?;
-        let mut state = self.state.lock();
-        let waiting = state.waiting_bytes;
-        let limit = self.limit_bytes + (self.limit_bytes / 8).max(REFERENCES_BYTES);
-        if waiting + bytes > limit {
-            return Err(OfferError::Full { waiting, limit });
-        }
-        self.append_all(&log, &mut state, references)
+        self.append_all(&log, &mut self.state.lock(), records)
     }
 
-    /// Takes a short record of our own, full or not.
-    #[cfg(feature = "parquet")]
-    pub(crate) fn note(&self, record: Bytes) -> Result<Durable, OfferError> {
-        let log = self.log.lock().clone().ok_or(OfferError::Stopped)?;
-        self.append_all(&log, &mut self.state.lock(), vec![record])
+    /// A handle to wait until all earlier offers are durable.
+    pub(crate) fn synced(&self) -> Result<Durable, OfferError> {
+        self.log.lock().as_ref().ok_or(OfferError::Stopped)?;
+        Ok(self.state.lock().synced())
     }
 
     fn append_all(
@@ -256,16 +249,10 @@ impl Queue {
         state: &mut State,
         records: Vec<Bytes>,
     ) -> Result<Durable, OfferError> {
-        let (tell, durable) = mpsc::channel();
-        let mut batches = batches(records);
-        let Some(last) = batches.pop() else {
-            return Ok(Durable(None));
-        };
-        for records in batches {
-            self.append(log, state, records, None)?;
+        for records in batches(records) {
+            self.append(log, state, records)?;
         }
-        self.append(log, state, last, Some(tell))?;
-        Ok(Durable(Some(durable)))
+        Ok(state.synced())
     }
 
     fn append(
@@ -273,15 +260,11 @@ impl Queue {
         log: &RecordLog,
         state: &mut State,
         records: Vec<Bytes>,
-        tell: Option<mpsc::Sender<()>>,
     ) -> Result<(), OfferError> {
         let (shared, news) = (Arc::clone(&self.state), Arc::clone(&self.news));
         // The state is locked until the batch is entered in it, so this finds it.
         let done = move || {
-            if let Some(tell) = shared.lock().durable() {
-                // Nobody may wait any more.
-                let _ = tell.send(());
-            }
+            shared.lock().durable();
             news.notify_one();
         };
         let number =
@@ -299,7 +282,7 @@ impl Queue {
         state.appended.push_back(Batch {
             number,
             records,
-            tell,
+            waiters: Vec::new(),
         });
         Ok(())
     }
@@ -461,14 +444,27 @@ impl State {
     }
 
     /// The first of `appended` is durable. It goes to the window, if it is next and there is room.
-    fn durable(&mut self) -> Option<mpsc::Sender<()>> {
-        let batch = self.appended.pop_front()?;
+    fn durable(&mut self) {
+        let Some(batch) = self.appended.pop_front() else {
+            return;
+        };
         self.durable = self.durable.max(batch.number);
         let has_room = self.window.is_empty() || self.window_bytes < WINDOW_BYTES;
         if batch.number == self.loaded + 1 && has_room {
             self.load(batch.number, batch.records);
         }
-        batch.tell
+        for waiter in batch.waiters {
+            // An error means that the caller no longer waits.
+            let _ = waiter.send(());
+        }
+    }
+
+    fn synced(&mut self) -> Durable {
+        Durable(self.appended.back_mut().map(|batch| {
+            let (waiter, durable) = mpsc::channel();
+            batch.waiters.push(waiter);
+            durable
+        }))
     }
 
     fn load(&mut self, number: u64, records: Vec<Bytes>) {

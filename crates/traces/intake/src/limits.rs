@@ -19,7 +19,7 @@ pub struct Limits {
     pub buffered_bytes: usize,
     /// Limits on a span's attributes and on nesting.
     pub wire: wire::Limits,
-    /// Connections at the same time; more wait in the operating system's queue.
+    /// Connections at the same time; more are refused, with status 503 or an alert of TLS.
     pub connections: usize,
     /// Requests at the same time on one HTTP/2 connection.
     pub streams: u32,

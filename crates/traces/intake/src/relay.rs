@@ -7,10 +7,9 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, Response, StatusCode};
 use http_body::Body;
 use tonic::{Code, Status};
@@ -221,7 +220,7 @@ fn grpc_refusal(status: &Status) -> Problem {
 }
 
 fn http_refusal(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Problem {
-    let asked = number(headers, &RETRY_AFTER).map(|seconds| Duration::from_secs(seconds.into()));
+    let asked = quorate_http_client::retry_after(headers);
     let (code, retry_after) = match status.as_u16() {
         // Without a delay, gRPC clients would not retry this code.
         429 => (Code::ResourceExhausted, asked.or(Some(BUSY_RETRY))),

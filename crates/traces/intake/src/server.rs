@@ -5,20 +5,25 @@ use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use quorate_access::Access;
 use quorate_process::connections::{HTTP_BUSY, Listener};
 use quorate_process::descriptors::Callers;
 use quorate_process::pages::{Hosts, PageGuard};
 use quorate_tls::Tls;
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::limits::Budget;
 use crate::request::Shared;
 use crate::{Cors, Limits, Signal, Sink, Stats, connection};
+
+/// The time that a refused client has to read the refusal.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Options of the server.
 #[derive(Clone, Debug, Default)]
@@ -92,11 +97,15 @@ impl<S: Sink> Intake<S> {
         let mut connections = JoinSet::new();
         let mut shutdown = pin!(shutdown);
         loop {
-            let (stream, permit) = tokio::select! {
+            let stream = tokio::select! {
                 () = shutdown.as_mut() => break,
-                accepted = self.accept(&mut listener) => accepted,
+                stream = listener.accept() => stream,
             };
             while connections.try_join_next().is_some() {}
+            let Ok(permit) = self.connections.clone().try_acquire_owned() else {
+                connections.spawn_boxed(refuse(stream, refusal));
+                continue;
+            };
             let (shared, stopped) = (self.shared.clone(), stopped.clone());
             connections.spawn_boxed(async move {
                 let stats = shared.options.stats.clone();
@@ -116,16 +125,18 @@ impl<S: Sink> Intake<S> {
             connections.shutdown().await;
         }
     }
+}
 
-    async fn accept(&self, listener: &mut Listener) -> (TcpStream, Option<OwnedSemaphorePermit>) {
-        let mut permit = self.connections.clone().try_acquire_owned().ok();
-        if permit.is_none() {
-            let _full = Counted::new(&self.shared.options.stats.full_ports);
-            // The semaphore is never closed, so there is always a permit.
-            permit = self.connections.clone().acquire_owned().await.ok();
-        }
-        (listener.accept().await, permit)
-    }
+/// Answers a connection beyond [`Limits::connections`].
+async fn refuse(mut stream: TcpStream, refusal: &'static [u8]) {
+    let answer = async {
+        stream.write_all(refusal).await?;
+        stream.shutdown().await?;
+        // Closing a socket with unread data resets the connection, and the client may then miss the refusal.
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+    };
+    // An error means that the client has gone.
+    let _ = timeout(REFUSAL_TIMEOUT, answer).await;
 }
 
 /// Adds one to a counter until it is dropped.

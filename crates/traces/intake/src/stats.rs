@@ -58,8 +58,6 @@ pub struct Stats {
     pub(crate) relayed: [[AtomicU64; Outcome::ALL.len()]; Signal::ALL.len()],
     pub(crate) connections: AtomicU64,
     pub(crate) open_connections: AtomicU64,
-    /// The ports that accept no connection, because the limit is reached.
-    pub(crate) full_ports: AtomicU64,
     recent_spans: Mutex<Recent>,
     recent_relayed: [Mutex<Recent>; Signal::ALL.len()],
 }
@@ -114,11 +112,6 @@ impl Stats {
     /// Connections that are open.
     pub fn open_connections(&self) -> u64 {
         self.open_connections.load(Ordering::Relaxed)
-    }
-
-    /// Whether new connections wait on some port, because [`Limits::connections`](crate::Limits::connections) is reached.
-    pub fn is_at_connection_limit(&self) -> bool {
-        self.full_ports.load(Ordering::Relaxed) > 0
     }
 
     /// Whether many of the latest requests for the destination of `signal` have failed, for any reason. With `None`, whether many

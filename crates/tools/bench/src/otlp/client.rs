@@ -4,7 +4,7 @@ use quorate_process::task;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderName, RETRY_AFTER};
+use http::header::{CONTENT_TYPE, HeaderName};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -183,11 +183,7 @@ async fn http_answer(response: Response<Incoming>) -> Result<Answer, Broken> {
     let data = body.collect().await.map_err(Broken::new)?.to_bytes();
     Ok(match head.status.as_u16() {
         200 => accepted(&data),
-        429 | 502 | 503 | 504 => {
-            let value = head.headers.get(RETRY_AFTER);
-            let seconds = value.and_then(|value| value.to_str().ok()?.parse().ok());
-            Answer::Later(seconds.map(Duration::from_secs))
-        }
+        429 | 502 | 503 | 504 => Answer::Later(quorate_http_client::retry_after(&head.headers)),
         _ => Answer::Refused(format!("HTTP status {}", head.status)),
     })
 }

@@ -264,7 +264,9 @@ impl Writer {
         };
         let last = file.last_batch();
         if !self.cuts.contains(&last) {
-            self.queue.note(Entry::cut(last))?.wait()?;
+            self.queue
+                .offer_beyond_limit(vec![Entry::cut(last)])?
+                .wait()?;
             self.cuts.insert(last);
         }
         let (parts, batches) = file.finish()?;

@@ -1,15 +1,14 @@
 //! Classification of a backend's responses. The table is in the [module](super)'s documentation.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::RETRY_AFTER;
 use http::{HeaderMap, StatusCode};
 use prost::Message;
 use tonic::{Code, Status};
 
-/// The longest retry delay that a backend can ask for.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
+/// The longest retry delay that a backend can ask for. Without a limit, one wrong header would stop the export until a restart.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// Of a text from the backend so much is repeated in logs.
 const REASON_CHARS: usize = 500;
@@ -33,16 +32,33 @@ pub(crate) struct Failure {
 /// The kind of a failure, by its remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// To send it again, not before this time.
+    /// Send it again, not before this time.
     Later(Duration),
-    /// To send less at once, not before this time: it took too long.
+    /// Send less at once, not before this time: the request took too long.
     Less(Duration),
-    /// To mend the configuration, here or there.
+    /// The backend has not seen the request.
+    Unreachable,
+    /// The configuration is wrong, here or at the backend.
     Misconfigured,
-    /// Nobody knows.
-    Internal,
-    /// Nothing: it is refused for what it is.
-    Refused,
+    /// The backend calls the content invalid.
+    Invalid,
+    /// The backend calls the message too long.
+    TooLong,
+    /// gRPC has one status for a message that is too long and for an exhausted quota.
+    Exhausted,
+    /// The status does not tell whether the content or the backend is at fault.
+    Unclear,
+}
+
+impl Kind {
+    /// Whether the backend does not ask for a retry, and the content may be the reason.
+    pub(crate) fn is_refusal(self) -> bool {
+        self.blames_content() || matches!(self, Kind::Exhausted | Kind::Unclear)
+    }
+
+    pub(crate) fn blames_content(self) -> bool {
+        matches!(self, Kind::Invalid | Kind::TooLong)
+    }
 }
 
 impl Failure {
@@ -58,9 +74,9 @@ impl Failure {
         Failure::new(Kind::Less(Duration::ZERO), reason)
     }
 
-    /// There was no answer, or none that could be read.
-    pub(crate) fn unanswered(reason: impl Into<String>) -> Self {
-        Failure::new(Kind::Later(Duration::ZERO), reason)
+    /// The request could not be sent.
+    pub(crate) fn unsent(reason: impl Into<String>) -> Self {
+        Failure::new(Kind::Unreachable, reason)
     }
 
     /// A gRPC status other than OK.
@@ -74,14 +90,12 @@ impl Failure {
             }
             Code::ResourceExhausted => match retry_info(status.details()) {
                 Some(delay) => Kind::Later(delay),
-                None => Kind::Refused,
+                None => Kind::Exhausted,
             },
-            Code::Unauthenticated
-            | Code::PermissionDenied
-            | Code::NotFound
-            | Code::Unimplemented => Kind::Misconfigured,
-            Code::Unknown | Code::Internal => Kind::Internal,
-            _ => Kind::Refused,
+            Code::Unauthenticated | Code::NotFound | Code::Unimplemented => Kind::Misconfigured,
+            Code::InvalidArgument => Kind::Invalid,
+            Code::OutOfRange => Kind::TooLong,
+            _ => Kind::Unclear,
         };
         let message: String = status.message().chars().take(REASON_CHARS).collect();
         Failure::new(kind, format!("{:?}: {message}", status.code()))
@@ -89,12 +103,15 @@ impl Failure {
 
     /// An HTTP status that is not a success; `body` is a `google.rpc.Status`, if anything.
     pub(crate) fn of_http(code: StatusCode, headers: &HeaderMap, body: &[u8]) -> Self {
-        let kind = match code.as_u16() {
-            429 | 502 | 503 => Kind::Later(retry_after(headers).unwrap_or_default()),
-            408 | 504 => Kind::Less(retry_after(headers).unwrap_or_default()),
-            300..=399 | 401 | 403 | 404 | 405 | 407 | 501 => Kind::Misconfigured,
-            500..=599 => Kind::Internal,
-            _ => Kind::Refused,
+        let delay = quorate_http_client::retry_after(headers).map(|it| it.min(RETRY_AFTER_MAX));
+        let kind = match (code.as_u16(), delay) {
+            (408 | 504, _) => Kind::Less(delay.unwrap_or_default()),
+            (300..=399 | 401 | 404 | 405 | 407 | 415 | 501, None) => Kind::Misconfigured,
+            (429 | 502 | 503, _) | (_, Some(_)) => Kind::Later(delay.unwrap_or_default()),
+            (400 | 422, None) => Kind::Invalid,
+            (413, None) => Kind::TooLong,
+            // This includes 403, which firewalls answer to spans that look like an attack.
+            _ => Kind::Unclear,
         };
         let message = match RpcStatus::decode(body) {
             Ok(status) if !status.message.is_empty() => status.message,
@@ -116,19 +133,6 @@ pub(crate) fn taken(body: Bytes) -> Taken {
         rejected_spans: u64::try_from(partial.rejected_spans).unwrap_or(0),
         message: partial.error_message.chars().take(REASON_CHARS).collect(),
     }
-}
-
-/// Seconds, or a date.
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let delay = match text.parse() {
-        Ok(seconds) => Duration::from_secs(seconds),
-        Err(_) => {
-            let date = httpdate::parse_http_date(text).ok()?;
-            date.duration_since(SystemTime::now()).unwrap_or_default()
-        }
-    };
-    Some(delay.min(RETRY_AFTER_MAX))
 }
 
 /// The delay of a `google.rpc.RetryInfo` among the details of a status.
@@ -198,6 +202,7 @@ struct ProtoDuration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use http::header::RETRY_AFTER;
 
     fn status(code: Code, delay: Option<ProtoDuration>) -> Status {
         let details = delay.map(|delay| Any {
@@ -218,7 +223,7 @@ mod tests {
     fn retry_info_makes_an_exhausted_backend_one_to_come_back_to() {
         let kind = |code, delay| Failure::of_status(&status(code, delay)).kind;
         let delay = |seconds, nanos| Some(ProtoDuration { seconds, nanos });
-        assert_eq!(kind(Code::ResourceExhausted, None), Kind::Refused);
+        assert_eq!(kind(Code::ResourceExhausted, None), Kind::Exhausted);
         let wanted = Duration::from_millis(2500);
         let asked = delay(2, 500_000_000);
         assert_eq!(
@@ -240,28 +245,18 @@ mod tests {
 
     #[test]
     fn codes_of_grpc() {
-        for code in [
-            Code::InvalidArgument,
-            Code::FailedPrecondition,
-            Code::OutOfRange,
+        for (code, kind) in [
+            (Code::InvalidArgument, Kind::Invalid),
+            (Code::OutOfRange, Kind::TooLong),
+            (Code::FailedPrecondition, Kind::Unclear),
+            (Code::PermissionDenied, Kind::Unclear),
+            (Code::Unauthenticated, Kind::Misconfigured),
+            (Code::Unimplemented, Kind::Misconfigured),
         ] {
-            assert_eq!(
-                Failure::of_status(&Status::new(code, "")).kind,
-                Kind::Refused
-            );
-        }
-        for code in [
-            Code::Unauthenticated,
-            Code::PermissionDenied,
-            Code::Unimplemented,
-        ] {
-            assert_eq!(
-                Failure::of_status(&Status::new(code, "")).kind,
-                Kind::Misconfigured
-            );
+            assert_eq!(Failure::of_status(&Status::new(code, "")).kind, kind);
         }
         let internal = Failure::of_status(&Status::new(Code::Internal, "why"));
-        assert_eq!(internal, Failure::new(Kind::Internal, "Internal: why"));
+        assert_eq!(internal, Failure::new(Kind::Unclear, "Internal: why"));
     }
 
     #[test]
@@ -271,15 +266,15 @@ mod tests {
             headers.insert(RETRY_AFTER, value.parse().unwrap());
             Failure::of_http(StatusCode::TOO_MANY_REQUESTS, &headers, b"").kind
         };
-        assert_eq!(delay("7"), Kind::Later(Duration::from_secs(7)));
+        assert_eq!(delay("900"), Kind::Later(Duration::from_secs(900)));
         assert_eq!(delay("999999999"), Kind::Later(RETRY_AFTER_MAX));
         assert_eq!(delay("soon"), Kind::Later(Duration::ZERO));
         assert_eq!(
             delay("Fri, 31 Dec 1999 23:59:59 GMT"),
             Kind::Later(Duration::ZERO)
         );
-        let future = httpdate::fmt_http_date(SystemTime::now() + Duration::from_secs(3600));
-        assert_eq!(delay(&future), Kind::Later(RETRY_AFTER_MAX));
+        let future = "Fri, 31 Dec 9999 23:59:59 GMT";
+        assert_eq!(delay(future), Kind::Later(RETRY_AFTER_MAX));
     }
 
     #[test]
@@ -294,13 +289,14 @@ mod tests {
         for code in [408, 504] {
             assert_eq!(kind(code), Kind::Less(Duration::ZERO), "{code}");
         }
-        for code in [307, 401, 403, 404, 405, 501] {
+        for code in [307, 401, 404, 405, 415, 501] {
             assert_eq!(kind(code), Kind::Misconfigured, "{code}");
         }
-        for code in [400, 413, 415, 422] {
-            assert_eq!(kind(code), Kind::Refused, "{code}");
+        for code in [402, 403, 409, 500, 507] {
+            assert_eq!(kind(code), Kind::Unclear, "{code}");
         }
-        assert_eq!(kind(500), Kind::Internal);
+        let of_content = [Kind::Invalid, Kind::TooLong, Kind::Invalid];
+        assert_eq!([400, 413, 422].map(kind), of_content);
     }
 
     #[test]

@@ -85,7 +85,7 @@ impl Client {
     pub(crate) async fn send(&self, message: Bytes, timeout: Duration) -> Result<Taken, Failure> {
         let request = self.request(message).await;
         let request =
-            request.map_err(|error| Failure::unanswered(format!("compression failed: {error}")))?;
+            request.map_err(|error| Failure::unsent(format!("compression failed: {error}")))?;
         match tokio::time::timeout(timeout, self.answer(request)).await {
             Ok(answer) => answer,
             Err(_) => Err(Failure::too_long(format!("no answer within {timeout:?}"))),
@@ -147,7 +147,7 @@ impl Client {
     async fn answer(&self, request: Request<Full<Bytes>>) -> Result<Taken, Failure> {
         let response = self.connections.request(request).await.map_err(|error| {
             if error.is_connect() {
-                Failure::unanswered(causes(&error))
+                Failure::unsent(causes(&error))
             } else {
                 // Proxies have time-outs of their own, and end the connection.
                 Failure::too_long(causes(&error))
@@ -239,7 +239,8 @@ fn answer(
             let reason = "the endpoint does not speak gRPC";
             Err(Failure::new(Kind::Misconfigured, reason))
         }
-        None => Err(Failure::unanswered(
+        None => Err(Failure::new(
+            Kind::Later(Duration::ZERO),
             "the response ended without a gRPC status",
         )),
     }

@@ -1,16 +1,21 @@
 //! The payload of one request: some traces, or a part of one.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use bytes::{Bytes, BytesMut};
 
 use crate::queue::Record;
 use crate::split;
 
 /// A trace, or a part of one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Part {
     pub(crate) bytes: Bytes,
-    /// The batch of its record in the queue. Of the parts of a record only the last has it: they are sent in order.
-    pub(crate) batch: Option<u64>,
+    /// The batch of its record in the queue.
+    batch: u64,
+    /// The number of the record's parts that are not settled. They may be settled in any order.
+    unsettled: Arc<AtomicUsize>,
 }
 
 impl Part {
@@ -18,18 +23,31 @@ impl Part {
     pub(crate) fn of(record: Record) -> Self {
         Part {
             bytes: record.bytes,
-            batch: Some(record.batch),
+            batch: record.batch,
+            unsettled: Arc::new(AtomicUsize::new(1)),
         }
     }
 
     /// Splits this part into parts of about `limit` bytes at most.
-    pub(crate) fn divided(&self, limit: usize) -> Vec<Part> {
-        let parts = split::parts(&self.bytes, limit).into_iter();
-        let mut parts: Vec<Part> = parts.map(|bytes| Part { bytes, batch: None }).collect();
-        if let Some(last) = parts.last_mut() {
-            last.batch = self.batch;
-        }
-        parts
+    pub(crate) fn divided(self, limit: usize) -> Vec<Part> {
+        let messages = split::parts(&self.bytes, limit);
+        self.unsettled
+            .fetch_add(messages.len() - 1, Ordering::AcqRel);
+        let part = |bytes| Part {
+            bytes,
+            batch: self.batch,
+            unsettled: Arc::clone(&self.unsettled),
+        };
+        messages.into_iter().map(part).collect()
+    }
+
+    pub(crate) fn can_be_halved(&self) -> bool {
+        split::parts(&self.bytes, self.bytes.len() / 2).len() > 1
+    }
+
+    /// Marks this part as done, which must happen only once. Returns the record's batch if no other part is left.
+    pub(crate) fn settle(&self) -> Option<u64> {
+        (self.unsettled.fetch_sub(1, Ordering::AcqRel) == 1).then_some(self.batch)
     }
 }
 
@@ -52,12 +70,13 @@ pub(crate) fn joined(parts: &[Part]) -> Bytes {
 
 /// The first half and the second, or all of it if that is a single span.
 pub(crate) fn halves(mut parts: Vec<Part>) -> Result<[Vec<Part>; 2], Vec<Part>> {
-    if let [part] = &parts[..] {
-        let divided = part.divided(part.bytes.len() / 2);
-        if divided.len() < 2 {
-            return Err(parts);
-        }
-        parts = divided;
+    if parts.len() == 1 {
+        let part = parts.remove(0);
+        let half = part.bytes.len() / 2;
+        parts = part.divided(half);
+    }
+    if parts.len() < 2 {
+        return Err(parts);
     }
     let second = parts.split_off(parts.len() / 2);
     Ok([parts, second])

@@ -65,8 +65,12 @@ impl Refused {
             && files.names.len() > 1
             && let Some((oldest, bytes)) = files.names.pop_front()
         {
-            fs::remove_file(oldest)?;
             files.bytes -= bytes;
+            match fs::remove_file(oldest) {
+                // The operator has taken the file away.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed?,
+            }
         }
         Ok(path)
     }
@@ -101,8 +105,9 @@ mod tests {
         assert_eq!(fs::read(&paths[3]).unwrap(), [3; 10]);
 
         let refused = Refused::open(dir.path().join("refused"), 25).unwrap();
+        fs::remove_file(&paths[2]).unwrap();
         let last = refused.put(&[9; 60]).unwrap();
         assert!(last.exists(), "one is kept, however long");
-        assert!(!paths[2].exists() && !paths[3].exists());
+        assert!(!paths[3].exists());
     }
 }

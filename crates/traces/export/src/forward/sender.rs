@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::answer::{Failure, Kind, Taken};
@@ -15,6 +16,7 @@ use super::client::Client;
 use super::pace::Pace;
 use super::part::{Part, halves, joined, length};
 use super::refused::Refused;
+use super::suspects::{Suspect, Suspects};
 use super::{Config, Figures, referred};
 use crate::queue::{Queue, Record};
 use crate::reference::Source;
@@ -22,14 +24,20 @@ use crate::reference::Source;
 /// The reason why blocking work has no result.
 const RUNTIME_STOPS: &str = "the runtime is shutting down";
 
-/// How often an internal error of the backend is believed to pass.
-const INTERNAL_ATTEMPTS: u32 = 5;
+/// A request that the backend postpones so often is treated like a refused one, because one of its traces may be the reason.
+const ATTEMPTS: u32 = 8;
+
+/// The same while the backend accepts other requests, for a single trace or a piece of such a request.
+const ATTEMPTS_AMONG_SUCCESSES: u32 = 2;
+
+/// Between looks at a write to the queue.
+const SYNC_POLL: Duration = Duration::from_millis(5);
 
 /// Between attempts to read the queue or the store, or to write a file.
 const DISK_PAUSE: Duration = Duration::from_secs(1);
 
 /// The most times that the timeout is doubled for a request that cannot be split and times out.
-const MORE_TIME: u32 = 3;
+pub(super) const MORE_TIME: u32 = 3;
 
 /// The forwarder's statistics.
 #[derive(Debug, Default)]
@@ -65,8 +73,8 @@ impl Counters {
 /// The outcome of a request.
 enum Sent {
     Taken(Taken),
-    /// For what it is; with the reason.
-    Refused(String),
+    /// The request's content may be the reason.
+    Refused(Failure),
     /// The backend may take less of it at once.
     TooMuch,
     /// The sender is stopped.
@@ -83,18 +91,22 @@ pub(crate) struct Sender {
     pub(crate) backoff: Backoff,
     pub(crate) config: Config,
     pub(crate) stopped: watch::Receiver<bool>,
+    pub(super) suspects: Suspects,
+    /// The backend has asked for no requests before this time.
+    pub(crate) not_before: Mutex<Instant>,
 }
 
 impl Sender {
     /// Until it is stopped.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut under_way = JoinSet::new();
+        let (mut under_way, mut examined) = (JoinSet::new(), JoinSet::new());
+        let (suspend, mut suspects) = mpsc::channel(1);
         let mut stopped = self.stopped.clone();
         loop {
             while under_way.len() < self.config.requests.max(1)
                 && let Some(records) = self.queue.take(self.pace.bytes())
             {
-                under_way.spawn_boxed(Arc::clone(&self).deliver(records));
+                under_way.spawn_boxed(Arc::clone(&self).deliver(records, suspend.clone()));
             }
             if self.queue.must_load() {
                 self.load().await;
@@ -102,6 +114,12 @@ impl Sender {
                 tokio::select! {
                     Some(ended) = under_way.join_next() => {
                         // The records of a request that has panicked would never be sent again.
+                        task::resume_panic(ended);
+                    }
+                    Some(suspect) = suspects.recv() => {
+                        examined.spawn_boxed(Arc::clone(&self).examine(suspect));
+                    }
+                    Some(ended) = examined.join_next() => {
                         task::resume_panic(ended);
                     }
                     () = self.queue.news() => {}
@@ -112,8 +130,11 @@ impl Sender {
                 break;
             }
         }
-        while let Some(ended) = under_way.join_next().await {
-            task::resume_panic(ended);
+        drop(suspects);
+        for mut tasks in [under_way, examined] {
+            while let Some(ended) = tasks.join_next().await {
+                task::resume_panic(ended);
+            }
         }
     }
 
@@ -122,7 +143,7 @@ impl Sender {
     }
 
     /// Rests, unless it is stopped before.
-    async fn rest(&self, pause: Duration) {
+    pub(super) async fn rest(&self, pause: Duration) {
         let mut stopped = self.stopped.clone();
         let stop = stopped.wait_for(|stopped| *stopped);
         // The time is over, or it is stopped: the caller looks.
@@ -140,8 +161,8 @@ impl Sender {
         self.rest(DISK_PAUSE).await;
     }
 
-    /// Sends records, together at first, until each is settled or the sender is stopped.
-    async fn deliver(self: Arc<Self>, records: Vec<Record>) {
+    /// Sends records, together at first, until each is settled or a suspect, or the sender is stopped.
+    async fn deliver(self: Arc<Self>, records: Vec<Record>, suspend: mpsc::Sender<Suspect>) {
         let mut parts = Vec::with_capacity(records.len());
         for record in records {
             match self.read(record).await {
@@ -151,22 +172,33 @@ impl Sender {
         }
         // Each with how often it was too much and could not be divided. The last is sent next.
         let mut pieces = vec![(parts, 0)];
+        let (accepted, mut was_refused) = (self.suspects.accepted(), false);
         while let Some((parts, late)) = pieces.pop() {
             // The backend may take less at once than when they were taken from the queue.
             let is_long = length(&parts) / 3 > self.pace.bytes() / 2;
             let sent = match is_long && late == 0 {
                 true => Sent::TooMuch,
-                false => self.send(&parts, late).await,
+                false => {
+                    let is_doubted = was_refused || parts.len() == 1;
+                    self.send(&parts, late, is_doubted.then_some(accepted))
+                        .await
+                }
             };
             match sent {
                 Sent::Taken(taken) => self.taken(&parts, taken),
-                Sent::Refused(reason) if parts.len() == 1 => {
-                    self.set_aside(&parts, &reason).await;
-                }
-                Sent::Refused(_) => {
-                    let mut parts = parts;
-                    let second = parts.split_off(parts.len() / 2);
-                    pieces.extend([(second, 0), (parts, 0)]);
+                Sent::Refused(failure) => {
+                    was_refused = true;
+                    let divided = match &parts[..] {
+                        [part] if !self.may_be_too_long(failure.kind, part) => Err(parts),
+                        _ => halves(parts),
+                    };
+                    match divided {
+                        Ok([first, second]) => pieces.extend([(second, 0), (first, 0)]),
+                        Err(mut alone) => self.suspend(alone.remove(0), failure, &suspend).await,
+                    }
+                    if let Some(pause) = self.suspects.note_refusal() {
+                        self.rest(pause).await;
+                    }
                 }
                 Sent::TooMuch => match halves(parts) {
                     Ok([first, second]) => pieces.extend([(second, 0), (first, 0)]),
@@ -175,6 +207,41 @@ impl Sender {
                 Sent::Stopped => return,
             }
         }
+    }
+
+    /// Whether smaller pieces of a part may be accepted after such a failure.
+    pub(super) fn may_be_too_long(&self, kind: Kind, part: &Part) -> bool {
+        matches!(kind, Kind::TooLong | Kind::Exhausted | Kind::Less(_))
+            && self.pace.can_be_less(part.bytes.len())
+    }
+
+    /// Takes a part that was refused alone out of the way of the others.
+    async fn suspend(&self, part: Part, failure: Failure, suspend: &mpsc::Sender<Suspect>) {
+        self.count_retry();
+        self.note(failure.reason);
+        if self.suspects.has_room() || !self.requeue(&part).await {
+            // After an error the sender has stopped, and the part stays in the queue.
+            let _ = suspend.send(self.suspects.admit(part, failure.kind)).await;
+        }
+    }
+
+    /// Moves a part to the end of the queue. Returns `false` if it has stayed in its place.
+    pub(super) async fn requeue(&self, part: &Part) -> bool {
+        let Ok(durable) = self.queue.offer_beyond_limit(vec![part.bytes.clone()]) else {
+            return false;
+        };
+        while !self.is_stopped() {
+            let is_durable = durable.wait_for(Duration::ZERO);
+            match is_durable {
+                Ok(true) => {
+                    self.settle(part);
+                    return true;
+                }
+                Ok(false) => self.rest(SYNC_POLL).await,
+                Err(_) => break,
+            }
+        }
+        false
     }
 
     /// The spans of a record, from the store if it only refers to them. Nothing if the sender is stopped.
@@ -187,10 +254,7 @@ impl Sender {
             let read = move || source.spans(reference.trace, reference.revision);
             let problem = match task::spawn_blocking(read).finish().await {
                 Some(Ok(Some(bytes))) => {
-                    let whole = Part {
-                        bytes,
-                        batch: Some(record.batch),
-                    };
+                    let whole = Part::of(Record { bytes, ..record });
                     return Some(whole.divided(self.config.request_bytes));
                 }
                 Some(Ok(None)) => {
@@ -208,61 +272,96 @@ impl Sender {
         None
     }
 
-    /// Sends parts in one request, as often as it takes. They were `late` so often before.
-    async fn send(&self, parts: &[Part], mut late: u32) -> Sent {
+    /// Sends parts in one request, again after failures that should pass. They were `late` so often before.
+    ///
+    /// With `doubted_since`, the attempts end early if the backend has accepted more than that number of requests.
+    async fn send(&self, parts: &[Part], mut late: u32, doubted_since: Option<u64>) -> Sent {
         if parts.is_empty() {
             return Sent::Taken(Taken::default());
         }
         let (message, bytes) = (joined(parts), length(parts));
-        let (mut failures, mut internal) = (late, 0);
-        while !self.is_stopped() {
+        let mut failures = late;
+        loop {
             let turn = self.pace.turn().await;
-            if self.is_stopped() {
-                break;
+            if self.wait_as_asked().await.is_none() {
+                return Sent::Stopped;
             }
-            let timeout = self.config.timeout * (1 << late.min(MORE_TIME));
             let begun = Instant::now();
-            let answer = self.client.send(message.clone(), timeout).await;
-            self.counters.requests.fetch_add(1, Ordering::Relaxed);
-            let Failure { kind, reason } = match answer {
+            let failure = match self.request(message.clone(), late).await {
                 Ok(taken) => {
                     turn.answered(bytes, begun.elapsed());
-                    self.recovered();
                     return Sent::Taken(taken);
                 }
                 Err(failure) => failure,
             };
-            failures += 1;
-            internal += u32::from(kind == Kind::Internal);
-            let pause = match kind {
-                Kind::Refused => return Sent::Refused(reason),
-                Kind::Internal if internal >= INTERNAL_ATTEMPTS => return Sent::Refused(reason),
-                Kind::Internal => self.backoff.pause(failures),
-                Kind::Later(delay) | Kind::Less(delay) => self.backoff.pause(failures).max(delay),
-                Kind::Misconfigured => self.config.longest_pause,
-            };
-            let is_too_much = matches!(kind, Kind::Less(_));
+            failures = failures.saturating_add(1);
+            let is_too_much = matches!(failure.kind, Kind::Less(_));
             if is_too_much {
                 turn.was_too_much(bytes);
             } else {
                 drop(turn);
             }
-            self.counters.retries.fetch_add(1, Ordering::Relaxed);
-            self.note(reason);
+            let must_split = is_too_much && late == 0 && self.pace.can_be_less(bytes);
+            let attempts = match doubted_since {
+                Some(accepted) if self.suspects.accepted() > accepted => ATTEMPTS_AMONG_SUCCESSES,
+                _ => ATTEMPTS,
+            };
+            let pause = match failure.kind {
+                Kind::Misconfigured => self.config.longest_pause,
+                Kind::Unreachable => self.backoff.pause(failures),
+                Kind::Later(_) | Kind::Less(_) if must_split || failures < attempts => {
+                    self.backoff.pause(failures)
+                }
+                _ => return Sent::Refused(failure),
+            };
+            self.count_retry();
+            self.note(failure.reason);
             self.rest(pause).await;
-            if is_too_much && self.pace.can_be_less(bytes) {
+            if must_split {
                 return Sent::TooMuch;
             }
-            late += u32::from(is_too_much);
+            late = late.saturating_add(is_too_much.into());
         }
-        Sent::Stopped
     }
 
-    fn taken(&self, parts: &[Part], taken: Taken) {
+    /// Waits for as long as the backend has asked in any response. `None` if the sender is stopped.
+    pub(super) async fn wait_as_asked(&self) -> Option<()> {
+        while !self.is_stopped() {
+            let not_before = *self.not_before.lock();
+            let pause = not_before.saturating_duration_since(Instant::now());
+            if pause.is_zero() {
+                return Some(());
+            }
+            self.rest(pause).await;
+        }
+        None
+    }
+
+    /// Makes one request, with more time for a message that was `late` before.
+    pub(super) async fn request(&self, message: Bytes, late: u32) -> Result<Taken, Failure> {
+        let timeout = self.config.timeout * (1 << late.min(MORE_TIME));
+        let answer = self.client.send(message, timeout).await;
+        self.counters.requests.fetch_add(1, Ordering::Relaxed);
+        if let Err(failure) = &answer
+            && let Kind::Later(delay) | Kind::Less(delay) = failure.kind
+        {
+            let mut not_before = self.not_before.lock();
+            *not_before = (Instant::now() + delay).max(*not_before);
+        }
+        answer
+    }
+
+    pub(super) fn count_retry(&self) {
+        self.counters.retries.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn taken(&self, parts: &[Part], taken: Taken) {
+        if parts.is_empty() {
+            return;
+        }
+        self.suspects.note_accepted();
+        self.recovered();
         let counters = &self.counters;
-        counters
-            .sent_traces
-            .fetch_add(batches(parts).count() as u64, Ordering::Relaxed);
         counters
             .sent_bytes
             .fetch_add(length(parts) as u64, Ordering::Relaxed);
@@ -273,14 +372,27 @@ impl Sender {
             let (spans, reason) = (taken.rejected_spans, taken.message);
             tracing::warn!(spans, reason, "the OTLP backend rejected spans");
         }
-        self.queue.settle(batches(parts));
+        let batches = self.settled_batches(parts);
+        let traces = batches.len() as u64;
+        counters.sent_traces.fetch_add(traces, Ordering::Relaxed);
+        self.queue.settle(batches);
     }
 
-    /// Keeps what will not be sent for somebody to look at. It leaves the queue only when it is there.
-    async fn set_aside(self: &Arc<Self>, parts: &[Part], reason: &str) {
-        let message = joined(parts);
+    /// Marks parts as done, and returns the batches of the records that end with them.
+    fn settled_batches(&self, parts: &[Part]) -> Vec<u64> {
+        self.suspects.note_settled(length(parts));
+        parts.iter().filter_map(Part::settle).collect()
+    }
+
+    fn settle(&self, part: &Part) {
+        self.queue
+            .settle(self.settled_batches(std::slice::from_ref(part)));
+    }
+
+    /// Writes a part to the directory of refused traces. The part leaves the queue only when it is there.
+    pub(super) async fn set_aside(self: &Arc<Self>, part: &Part, reason: &str) {
         while !self.is_stopped() {
-            let (sender, message) = (Arc::clone(self), message.clone());
+            let (sender, message) = (Arc::clone(self), part.bytes.clone());
             let put = move || sender.refused.put(&message);
             let kept = task::spawn_blocking(put).finish().await;
             match kept.unwrap_or_else(|| Err(std::io::Error::other(RUNTIME_STOPS))) {
@@ -289,8 +401,8 @@ impl Sender {
                     let problem = format!("the backend has refused the latest trace: {reason}");
                     *self.counters.problem.lock() = Some(problem);
                     let refused = &self.counters.refused_traces;
-                    refused.fetch_add(parts.len() as u64, Ordering::Relaxed);
-                    self.queue.settle(batches(parts));
+                    refused.fetch_add(1, Ordering::Relaxed);
+                    self.settle(part);
                     return;
                 }
                 Err(error) => self.note(format!("a refused trace cannot be kept: {error}")),
@@ -300,7 +412,7 @@ impl Sender {
     }
 
     /// Records a problem; logs a repeated one only once.
-    fn note(&self, reason: String) {
+    pub(super) fn note(&self, reason: String) {
         let mut problem = self.counters.problem.lock();
         if problem.as_ref() != Some(&reason) {
             let endpoint = self.config.public_endpoint();
@@ -321,9 +433,4 @@ impl Sender {
             );
         }
     }
-}
-
-/// The batches of the records that end with these parts.
-fn batches(parts: &[Part]) -> impl Iterator<Item = u64> {
-    parts.iter().filter_map(|part| part.batch)
 }

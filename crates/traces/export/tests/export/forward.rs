@@ -5,6 +5,7 @@
 mod answers;
 mod backend;
 mod durability;
+mod refusals;
 mod slow;
 mod support;
 mod tls;

@@ -9,6 +9,7 @@ use http::Request;
 use quorate_intake::Limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::support::{EXPORT, HttpAnswer, PROTOBUF, Server, framed, message};
 
@@ -213,7 +214,7 @@ async fn noise_on_the_port() {
 }
 
 #[tokio::test]
-async fn connections_beyond_the_limit_wait() {
+async fn connections_beyond_the_limit_are_refused() {
     let limits = Limits {
         connections: 2,
         ..Limits::default()
@@ -231,13 +232,16 @@ async fn connections_beyond_the_limit_wait() {
         held.push(stream);
     }
     assert_eq!(server.stats.open_connections(), 2);
-    let waited = message("waited");
-    let waiting = server.post(PROTOBUF, &waited);
-    let release = async {
-        assert!(server.names().is_empty());
-        held.pop();
-    };
-    let (answer, ()) = tokio::join!(waiting, release);
-    assert_eq!(answer.status, 200);
+    let spans = message("late");
+    let answer = timeout(Duration::from_secs(20), server.post(PROTOBUF, &spans)).await;
+    let answer = answer.expect("a full port answers");
+    assert_eq!((answer.status, answer.header("retry-after")), (503, "1"));
+    assert!(server.names().is_empty());
+
+    held.pop();
+    while server.stats.open_connections() == 2 {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(server.post(PROTOBUF, &spans).await.status, 200);
     assert_eq!(server.stats.connections(), 3);
 }

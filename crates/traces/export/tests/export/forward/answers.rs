@@ -132,17 +132,6 @@ async fn a_refused_trace_is_set_aside_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_internal_error_that_stays_is_a_refusal() {
-    let backend = Backend::answering(Protocol::Http, &[Answer::Internal; 5]);
-    let dir = tempfile::tempdir().unwrap();
-    let forwarder = open(dir.path(), config(backend.endpoint(), Protocol::Http));
-    offer(&forwarder, &traces(1..=1));
-    until("an empty queue", || forwarder.figures().queued_bytes == 0).await;
-    assert_eq!(forwarder.figures().refused_traces, 1);
-    assert_eq!(backend.seen.requests(), 5);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn rejected_spans_are_counted_and_not_sent_again() {
     for protocol in [Protocol::Grpc, Protocol::Http] {
         let backend = Backend::answering(protocol, &[Answer::Partial(2)]);

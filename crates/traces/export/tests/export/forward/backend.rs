@@ -3,7 +3,7 @@
 use quorate_process::task::{self, SpawnBoxed};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -43,6 +43,8 @@ pub(crate) enum Answer {
     Unauthenticated,
     /// INTERNAL or 500.
     Internal,
+    /// This HTTP status or gRPC code.
+    Status(u16),
     /// Nothing at all.
     Stall,
     /// Success except for so many spans.
@@ -59,6 +61,9 @@ pub(crate) struct Seen {
     /// Longer requests get no answer; zero for any length.
     most: AtomicUsize,
     header: Mutex<Option<String>>,
+    /// The status for [`POISON`], if it is not 400 or INVALID_ARGUMENT; zero to accept it.
+    poison_status: Mutex<Option<u16>>,
+    needs_spans: AtomicBool,
 }
 
 impl Seen {
@@ -90,6 +95,24 @@ impl Seen {
     /// The header `x-tenant` of the last request.
     pub(crate) fn tenant(&self) -> Option<String> {
         self.header.lock().unwrap().clone()
+    }
+
+    pub(crate) fn refuse_poison_with(&self, status: u16) {
+        *self.poison_status.lock().unwrap() = Some(status);
+    }
+
+    pub(crate) fn refuse_spanless_requests(&self) {
+        self.needs_spans.store(true, Ordering::Relaxed);
+    }
+
+    /// The status with which a request is refused for its content, if it is. `invalid` is the protocol's usual one.
+    fn objection(&self, request: &ExportTraceServiceRequest, invalid: u16) -> Option<Answer> {
+        if self.needs_spans.load(Ordering::Relaxed) && spans(request).next().is_none() {
+            return Some(Answer::Status(invalid));
+        }
+        let status = self.poison_status.lock().unwrap().unwrap_or(invalid);
+        let is_refused = status != 0 && spans(request).any(|span| span.name == POISON);
+        is_refused.then_some(Answer::Status(status))
     }
 
     /// Takes the request or says what to answer instead.
@@ -253,10 +276,9 @@ impl TraceService for Grpc {
             .map(str::to_owned);
         *self.0.header.lock().unwrap() = tenant;
         let request = request.into_inner();
-        if spans(&request).any(|span| span.name == POISON) {
-            return Err(Status::invalid_argument("poison"));
-        }
-        match self.0.take(&request) {
+        let objection = self.0.objection(&request, Code::InvalidArgument as u16);
+        match objection.map_or_else(|| self.0.take(&request), Err) {
+            Err(Answer::Status(code)) => Err(Status::new(i32::from(code).into(), "no")),
             Ok(rejected) => Ok(tonic::Response::new(response(rejected))),
             Err(Answer::Exhausted(millis)) => Err(exhausted(millis)),
             Err(Answer::Unauthenticated) => Err(Status::unauthenticated("who?")),
@@ -303,10 +325,9 @@ async fn http(State(seen): State<Arc<Seen>>, headers: HeaderMap, body: Bytes) ->
         None => body.to_vec(),
     };
     let request = ExportTraceServiceRequest::decode(body.as_slice()).expect("a request");
-    if spans(&request).any(|span| span.name == POISON) {
-        return (StatusCode::BAD_REQUEST, "poison").into_response();
-    }
-    match seen.take(&request) {
+    let objection = seen.objection(&request, 400);
+    match objection.map_or_else(|| seen.take(&request), Err) {
+        Err(Answer::Status(status)) => StatusCode::from_u16(status).unwrap().into_response(),
         Ok(rejected) => response(rejected).encode_to_vec().into_response(),
         Err(Answer::TooMany) => (
             StatusCode::TOO_MANY_REQUESTS,

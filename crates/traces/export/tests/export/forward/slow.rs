@@ -111,3 +111,18 @@ async fn what_has_no_room_in_the_queue_is_sent_from_the_store() {
     let figures = forwarder.figures();
     assert_eq!((figures.stored_traces, figures.expired_traces), (0, 1));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn references_always_have_room() {
+    let away = Backend::start(Protocol::Grpc).stop().await;
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config {
+        queue_bytes: 1,
+        ..config(away.endpoint(), Protocol::Grpc)
+    };
+    let store = Arc::new(Store::default());
+    let references = vec![store.put(1).1; 50_000];
+    let forwarder = Forwarder::open_with(dir.path(), config, store, &Handle::current()).unwrap();
+    forwarder.refer(&references).unwrap().wait().unwrap();
+    assert_eq!(forwarder.figures().stored_traces, 50_000);
+}
