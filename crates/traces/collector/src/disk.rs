@@ -1,24 +1,26 @@
 //! Free space on the file system, and its division between the store, the export queues and the reserve.
+//!
+//! Traces give way to newer traces, and not to other programs. While the free space is within a margin above the reserve, the
+//! growth of the store and the queues is counted, and the oldest traces are deleted only to make up for that growth. If other
+//! programs take the margin, nothing is deleted, and spans are refused at the reserve.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use bytesize::ByteSize;
 use parking_lot::Mutex;
-use quorate_trace_store::Expired;
 
 use crate::config::Settings;
 
-/// The oldest traces go while this much more than the reserve is left, or half the reserve if that is more: the store's
-/// journal grows by so much at once.
+/// The margin above the reserve, unless half the reserve is more. The store's journal grows by so much at once.
 const MARGIN: u64 = 64 << 20;
+
+/// New traces may fill this part of the margin before old ones are deleted. The store deletes whole partitions, and a few spans
+/// must not cost one.
+const GRACE_SHARE: u64 = 8;
 
 /// A queue may fill this part of the file system.
 const QUEUE_SHARE: u64 = 4;
-
-/// How long removed files may take to be gone.
-const REMOVAL: Duration = Duration::from_secs(10);
 
 /// Watches the file system of the data directory, so that the oldest traces make room, and spans are refused before it is full:
 /// then writes of the log wait for space, and clients with them.
@@ -28,19 +30,28 @@ pub struct DiskSpace {
     reserve: u64,
     is_short: AtomicBool,
     pub left: AtomicU64,
-    /// The latest result of [`DiskSpace::room`].
+    /// See [`DiskSpace::store_bytes_max`].
     room: AtomicU64,
-    /// Removed data that may still be on the disk.
-    leaving: Mutex<Option<Leaving>>,
+    growth: Mutex<Growth>,
 }
 
-/// Files that are being removed.
+/// The bytes of traces on the disk.
 #[derive(Clone, Copy, Debug)]
-struct Leaving {
-    bytes: u64,
-    /// Free bytes before the removal.
-    left: u64,
-    since: Instant,
+pub struct Usage {
+    pub stored: u64,
+    /// In the queues of exports, and in outboxes.
+    pub queued: u64,
+}
+
+/// The account of what new traces have taken from the margin.
+#[derive(Debug, Default)]
+struct Growth {
+    /// The latest total usage, less what has been deleted since.
+    usage: Option<u64>,
+    /// The growth that no deletion has made up for. It is negative after the deletion of a larger partition.
+    bytes: i64,
+    /// `bytes` after the latest deletion, if that was negative. A queue that drains does not lower `bytes` any further.
+    least: i64,
 }
 
 impl DiskSpace {
@@ -51,7 +62,7 @@ impl DiskSpace {
             is_short: AtomicBool::new(false),
             left: AtomicU64::new(u64::MAX),
             room: AtomicU64::new(0),
-            leaving: Mutex::new(None),
+            growth: Mutex::default(),
         };
         space.look();
         space
@@ -79,56 +90,46 @@ impl DiskSpace {
         }
     }
 
-    /// How much the store may have, if it has `stored` bytes now and may have `most`.
-    pub fn room(&self, stored: u64, most: u64) -> u64 {
-        let left = self.left.load(Ordering::Relaxed);
-        let leaving = self.leaving(left);
-        let room = room(self.reserve, left.saturating_add(leaving), stored).min(most);
-        self.room.store(room, Ordering::Relaxed);
-        room
+    /// Counts the growth since the previous call, and returns how many bytes the store may keep, up to `most`.
+    pub fn store_limit(&self, usage: Usage, most: u64) -> u64 {
+        let (left, margin) = (
+            self.left.load(Ordering::Relaxed),
+            MARGIN.max(self.reserve / 2),
+        );
+        let wanted_free = self.reserve.saturating_add(margin);
+        let room = usage
+            .stored
+            .saturating_add(left)
+            .saturating_sub(wanted_free);
+        self.room.store(room.min(most), Ordering::Relaxed);
+
+        let (mut growth, total) = (self.growth.lock(), usage.stored + usage.queued);
+        let before = growth.usage.replace(total).unwrap_or(total);
+        growth.bytes = (growth.bytes + total as i64 - before as i64).max(growth.least);
+        if left >= wanted_free {
+            growth.bytes = growth.bytes.min(0);
+        }
+        let without_growth =
+            (usage.stored + margin / GRACE_SHARE).saturating_add_signed(-growth.bytes);
+        // Little at a time, because it shows only later how much room a deletion has made.
+        let least = usage.stored - usage.stored / 8;
+        room.max(without_growth).max(least).min(most)
     }
 
-    /// How much the store may have, as of the latest expiry.
+    /// The size that the store can reach without using the margin, as of the latest expiry.
     pub(crate) fn store_bytes_max(&self) -> u64 {
         self.room.load(Ordering::Relaxed)
     }
 
-    /// Traces were removed; their files follow.
-    pub fn removed(&self, expired: &Expired) {
-        let mut leaving = self.leaving.lock();
-        let before = leaving.unwrap_or(Leaving {
-            bytes: 0,
-            left: self.left.load(Ordering::Relaxed),
-            since: Instant::now(),
-        });
-        *leaving = Some(Leaving {
-            bytes: before.bytes + expired.bytes,
-            since: Instant::now(),
-            ..before
-        });
+    /// Records that traces were deleted, for lack of disk space or by the configured retention.
+    pub fn removed(&self, bytes: u64, is_for_space: bool) {
+        let mut growth = self.growth.lock();
+        growth.usage = growth.usage.map(|usage| usage.saturating_sub(bytes));
+        if is_for_space {
+            growth.bytes -= bytes as i64;
+            growth.least = growth.bytes.min(0);
+        }
     }
-
-    /// Bytes that will be free soon.
-    fn leaving(&self, left: u64) -> u64 {
-        let mut leaving = self.leaving.lock();
-        let is_there = |leaving: &Leaving| {
-            left < leaving.left + leaving.bytes / 2 && leaving.since.elapsed() < REMOVAL
-        };
-        *leaving = leaving.filter(is_there);
-        leaving.map_or(0, |leaving| leaving.bytes)
-    }
-}
-
-/// How much of a file system with so much `left` belongs to a store that has `stored` bytes of it.
-pub fn room(reserve: u64, left: u64, stored: u64) -> u64 {
-    let all = stored.saturating_add(left);
-    if all <= reserve {
-        // Others fill the disk: no trace has to go, since all of them would be too little.
-        return u64::MAX;
-    }
-    let free = reserve.saturating_add(MARGIN.max(reserve / 2));
-    // Little at a time: it shows only later how much room it made.
-    all.saturating_sub(free).max(stored - stored / 8)
 }
 
 /// How much a queue of `wanted` bytes may have on this disk.
@@ -157,7 +158,7 @@ pub fn problems(config: &Settings, total: u64) -> Vec<String> {
     let mut problems = Vec::new();
     if store.as_u64() > total - reserve.as_u64() {
         problems.push(format!(
-            "store.max_size is {store} and the disk has {disk} in all: the oldest traces are deleted when it is nearly full"
+            "store.max_size is {store} and the disk has {disk} in all: new traces replace the oldest ones when it is nearly full"
         ));
     }
     let forward = config.forward.as_ref().map(|forward| forward.queue);

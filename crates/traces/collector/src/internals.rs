@@ -2,7 +2,7 @@
 
 pub use crate::cluster::shares::{Merge, Plan, Share, served};
 pub use crate::compact::count_to_move;
-pub use crate::disk::{DiskSpace, problems, room};
+pub use crate::disk::{DiskSpace, Usage, problems};
 pub use crate::mask::Rules;
 pub use crate::memory::{Budget, share_of};
 pub use crate::pace::Pace;

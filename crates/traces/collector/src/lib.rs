@@ -34,7 +34,7 @@
 //! Memory for open traces has a limit, which follows that of the container. Above three quarters of it the oldest
 //! traces are sealed early; they are amended when more spans arrive. At the limit requests are refused, with a retry
 //! delay, until sealing has caught up: a slow disk slows clients down, it loses nothing. When the file system is nearly
-//! full the oldest traces are deleted; if that is not enough, requests are refused as well.
+//! full, new traces replace the oldest ones; if other programs fill it, requests are refused as well.
 //!
 //! Requests, the cache and queries have their parts of the same budget. `memory.rs`
 //!

@@ -195,6 +195,10 @@ impl Region {
         self.outbox.close().map_err(|error| error.to_string())
     }
 
+    pub(crate) fn waiting_bytes(&self) -> u64 {
+        self.outbox.backlog().bytes
+    }
+
     pub(crate) fn is_damaged(&self) -> bool {
         self.outbox.is_damaged()
     }

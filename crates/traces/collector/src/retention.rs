@@ -1,4 +1,4 @@
-//! Retention: deletes old traces: by age, by size, and when the disk runs short.
+//! Retention: deletes old traces: by age, by size, and for new traces when the disk runs short.
 //!
 //! Everything else that holds text from spans expires here too: the statistics by the same age, and the logs and queues as soon as
 //! their spans are stored or delivered.
@@ -17,6 +17,7 @@ use quorate_cluster::Cluster;
 use quorate_trace_store::Retention;
 
 use crate::cluster::IntakeOutbox;
+use crate::disk::Usage;
 use crate::pipeline::Pipeline;
 use crate::server::save_history;
 use crate::telemetry::unix_nanos;
@@ -86,6 +87,16 @@ fn build_index(pipeline: &Pipeline) {
     }
 }
 
+fn queued_bytes(pipeline: &Pipeline) -> u64 {
+    let forward = pipeline.exports.forward_figures().unwrap_or_default();
+    let outbox = pipeline
+        .outbox
+        .as_ref()
+        .map_or(0, IntakeOutbox::waiting_bytes);
+    let region = pipeline.region.as_ref().map_or(0, |it| it.waiting_bytes());
+    forward.queued_bytes + pipeline.exports.archive_waiting_bytes() + outbox + region
+}
+
 /// Deletes the traces that are due; blocks. A node whose clock is ahead of the others would delete traces early, so it counts ages
 /// by their clocks. `lead` is the difference, or `None` while that is unknown.
 pub(crate) fn forget(pipeline: &Pipeline, lead: Option<Duration>) {
@@ -93,10 +104,10 @@ pub(crate) fn forget(pipeline: &Pipeline, lead: Option<Duration>) {
     disk.look();
     let (figures, most) = (pipeline.store.figures(), store.max_size.as_u64());
     let stored = figures.stored_bytes;
-    let mut max_bytes = disk.room(stored, most);
-    // The store deletes whole partitions, and sized them when it had more room. If only one is complete, it has the newest
-    // traces, and is worth more than the margin above the reserve.
-    if figures.partitions <= 2 && !disk.is_short() {
+    let queued = queued_bytes(pipeline);
+    let mut max_bytes = disk.store_limit(Usage { stored, queued }, most);
+    // The store deletes whole partitions, and sized them when it had more room. If only one is complete, it has the newest traces.
+    if figures.partitions <= 2 {
         max_bytes = max_bytes.max(stored.min(most));
     }
     let cluster = pipeline.cluster.get();
@@ -112,13 +123,14 @@ pub(crate) fn forget(pipeline: &Pipeline, lead: Option<Duration>) {
     match pipeline.store.expire(&retention) {
         Ok(expired) if expired.traces > 0 => {
             pipeline.metrics.traces_expired.inc_by(expired.traces);
-            disk.removed(&expired);
+            let is_for_space = max_bytes < most.min(stored);
+            disk.removed(expired.bytes, is_for_space);
             cluster.into_iter().for_each(Cluster::note_expiry);
-            if retention.max_bytes < most.min(stored) {
+            if is_for_space {
                 let traces = expired.traces;
                 tracing::warn!(
                     traces,
-                    "the disk is nearly full: the oldest traces were deleted to make room"
+                    "the disk is nearly full: the oldest traces were deleted to make room for new ones"
                 );
             }
         }

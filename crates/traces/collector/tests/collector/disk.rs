@@ -1,7 +1,6 @@
 //! A disk that is smaller than what the store may have.
 
 use std::fs::File;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -19,7 +18,7 @@ impl SmallDisk {
     fn mount() -> Result<Self, String> {
         let dir = TempDir::with_prefix("quorate-test-disk-").unwrap();
         let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", "size=512m", "none"]);
+        mount.args(["-t", "tmpfs", "-o", "size=256m", "none"]);
         let output = mount.arg(dir.path()).output();
         let output = output.map_err(|error| error.to_string())?;
         match output.status.success() {
@@ -32,12 +31,14 @@ impl SmallDisk {
         self.0.path().join("data")
     }
 
-    /// Others fill the disk until so much is left.
+    /// Resizes another program's file, so that so much is left.
     fn fill(&self, left: u64) {
-        let mut file = File::create(self.0.path().join("of others")).unwrap();
-        while free(self.0.path()) > left {
-            file.write_all(&[0; 1 << 16]).unwrap();
-        }
+        let mut options = File::options();
+        let file = options.create(true).append(true);
+        let file = file.open(self.0.path().join("of others")).unwrap();
+        let length = file.metadata().unwrap().len() + free(self.0.path()) - left;
+        file.set_len(length).unwrap();
+        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, length).unwrap();
     }
 }
 
@@ -57,8 +58,7 @@ fn free(dir: &Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_oldest_traces_make_room_before_spans_are_refused() {
-    const TRACES: u128 = 96;
+async fn traces_give_way_to_newer_traces_and_not_to_other_programs() {
     let disk = match SmallDisk::mount() {
         Ok(disk) => disk,
         Err(why) => {
@@ -67,21 +67,23 @@ async fn the_oldest_traces_make_room_before_spans_are_refused() {
     };
     let config = "[store]\nmax_size = \"20 GiB\"\n[data]\nreserve = \"16 MiB\"";
     let collector = start(&disk.data(), config).await;
-    for first in (1..=TRACES).step_by(8) {
-        let some = first..first + 8;
-        collector
-            .send(some.map(|id| trace(id, 512 << 10)).collect())
-            .await;
+    let store = async |first: u128| {
+        let spans = (first..first + 8).map(|id| trace(id, 512 << 10));
+        collector.send(spans.collect()).await;
         until("they are stored", || collector.has(first + 7)).await;
-    }
-    assert!(collector.has(1), "there is room");
-    // Spans are still accepted, and 10 MiB of traces are too much.
+    };
+    store(1).await;
+    disk.fill(15 * MIB);
+    until("spans are refused", || collector.get("/readyz").0 == 503).await;
+    // Spans are accepted again, but the free space stays within the margin above the reserve.
     disk.fill(70 * MIB);
+    until("spans are accepted", || collector.get("/readyz").0 == 200).await;
+    assert!((1..=8).all(|id| collector.has(id)), "no trace has arrived");
+
+    for first in [9, 17, 25, 33] {
+        store(first).await;
+    }
     until("the oldest trace is gone", || !collector.has(1)).await;
-    until("there is room", || free(&disk.data()) > 75 * MIB).await;
-    assert!(collector.has(TRACES), "the newest stays");
-    assert_eq!(collector.get("/readyz").0, 200);
-    collector.send(vec![trace(TRACES + 1, 100)]).await;
-    until("a new one is stored", || collector.has(TRACES + 1)).await;
+    assert!((25..=40).all(|id| collector.has(id)), "the newest stay");
     collector.collector.stop().await.unwrap();
 }
