@@ -272,6 +272,7 @@ fn assert_partial(node: &Collector, paths: &[String], reason: &str) {
             "/tempo/api/search?",
             "/tempo/api/metrics/",
             "/api/traces?",
+            "/api/v3/traces?",
             "/api/dependencies",
         ];
         let (expected, said) = match refused.iter().any(|route| path.starts_with(route)) {
