@@ -123,7 +123,9 @@ pub(crate) fn forget(pipeline: &Pipeline, lead: Option<Duration>) {
     match pipeline.store.expire(&retention) {
         Ok(expired) if expired.traces > 0 => {
             pipeline.metrics.traces_expired.inc_by(expired.traces);
-            let is_for_space = max_bytes < most.min(stored);
+            // Traces may have been stored since the limit was computed.
+            let before = pipeline.store.figures().stored_bytes + expired.bytes;
+            let is_for_space = max_bytes < most.min(before);
             disk.removed(expired.bytes, is_for_space);
             cluster.into_iter().for_each(Cluster::note_expiry);
             if is_for_space {

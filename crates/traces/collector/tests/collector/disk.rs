@@ -70,7 +70,10 @@ async fn traces_give_way_to_newer_traces_and_not_to_other_programs() {
     let store = async |first: u128| {
         let spans = (first..first + 8).map(|id| trace(id, 512 << 10));
         collector.send(spans.collect()).await;
-        until("they are stored", || collector.has(first + 7)).await;
+        until("they are stored", || {
+            (first..first + 8).all(|id| collector.has(id))
+        })
+        .await;
     };
     store(1).await;
     disk.fill(15 * MIB);
