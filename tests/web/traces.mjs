@@ -67,7 +67,7 @@ function checkout(run, agoMs, { fault = false, shift = 0, cause } = {}) {
   const trace = new Trace(run, agoMs);
   const late = { shiftMs: shift };
   const failed = (message) => (fault ? { error: message } : {});
-  const root = trace.span(null, "web-frontend", "POST /checkout", "server", 0, 182, { ...failed("payment failed"), clock: { web: 1 }, attributes: { "http.request.method": "POST", "url.path": "/checkout", items: ["a", "b"], "gen_ai.input.messages": CONVERSATION } });
+  const root = trace.span(null, "web-frontend", "POST /checkout", "server", 0, 182, { ...failed("payment failed: 502 from payments"), clock: { web: 1 }, attributes: { "http.request.method": "POST", "url.path": "/checkout", items: ["a", "b"], "gen_ai.input.messages": CONVERSATION } });
   const auth = trace.span(root, "web-frontend", "call auth", "client", 3, 22, { clock: { web: 2 } });
   trace.span(auth, "auth", "validate session", "server", 4, 21, { clock: { web: 2, auth: 1 } });
   const cart = trace.span(root, "web-frontend", "call cart", "client", 23, 48, { clock: { web: 3 } });
