@@ -20,6 +20,8 @@ pub(crate) const CANDIDATES_MAX: usize = 8;
 /// The lengths of messages that are compared, in bytes. Shorter ones match by chance, and of longer ones the start suffices.
 const MESSAGE_MIN: usize = 7;
 const MESSAGE_MAX: usize = 1024;
+/// A shorter match, such as a status or one word, does not outweigh evidence against the child.
+const DECISIVE_MIN: usize = 10;
 /// A message that has only these words would fit any failure.
 const GENERIC: [&str; 9] = [
     "500", "code", "error", "failed", "http", "internal", "request", "server", "status",
@@ -56,11 +58,18 @@ pub(crate) fn candidates(
     let has_message = reported.is_some_and(|(reporter, _)| reporter == at);
     let mut ranked = Vec::from_iter(failed.iter().map(|child| {
         let quoted = reported.map_or(0, |(_, it)| quoted_length(graph, failures, it, *child));
+        // A status in the message of a span further up is that of this span.
+        let quoted = if has_message || quoted >= MESSAGE_MIN {
+            quoted
+        } else {
+            0
+        };
         // One failure may cancel more calls than are weighed.
         let is_surplus = failed.len() > CANDIDATES_MAX && claims_cancellation(graph.span(*child));
         (quoted, !is_surplus, graph.span(*child).end, *child)
     }));
     ranked.sort_unstable_by_key(|rank| Reverse(*rank));
+    let has_quote = ranked.first().is_some_and(|(quoted, ..)| *quoted > 0);
 
     let groups = LazyCell::new(|| requests::group(graph, graph.children(at)));
     let weigh = |(quoted, _, _, child): (usize, bool, u64, u32)| {
@@ -79,6 +88,7 @@ pub(crate) fn candidates(
             (0, Support::Repeated | Support::Survived) if is_assumed => None,
             // The evidence contradicts itself.
             (_, Support::Refuted) => Some((0, Support::Survived, child)),
+            (..DECISIVE_MIN, Support::Repeated | Support::Survived) => Some((0, support, child)),
             _ => Some((quoted, support, child)),
         }
     };
@@ -90,8 +100,8 @@ pub(crate) fn candidates(
     let remaining = weighed.iter().filter(|it| it.0 == longest && it.1 >= least);
     let mut candidates = Vec::from_iter(remaining.map(|(.., child)| *child));
     if longest == 0 && best < Support::Full && failures.has_failed(at) {
-        let is_first =
-            best == Support::Repeated || best == Support::Survived && has_raised(graph.span(at));
+        let is_first = best == Support::Repeated
+            || best == Support::Survived && !has_quote && has_raised(graph.span(at));
         candidates.insert(if is_first { 0 } else { candidates.len() }, at);
     }
     candidates
@@ -172,7 +182,7 @@ fn messages<'s>(span: &Span<'s>) -> [&'s str; 2] {
     messages.map(|it| &it[..it.floor_char_boundary(MESSAGE_MAX)])
 }
 
-/// The length of the longest message of `child` or its sources that `reported` repeats, or else of its HTTP status.
+/// The length of the longest message of `child` or its sources that `reported` repeats, or else of its URL or HTTP status.
 fn quoted_length(
     graph: &Graph<'_, '_>,
     failures: &Failures,
@@ -189,9 +199,12 @@ fn quoted_length(
     let reason = |it: &str| it.rsplit(": ").next().filter(is_quoted).map(str::len);
     let lengths = whole.filter_map(|it| is_quoted(&it).then_some(it.len()).or_else(|| reason(it)));
     let status = || {
-        let code = Known::of(graph.span(child)).text_or_number(Key::HttpStatus)?;
+        let known = Known::of(graph.span(child));
+        let url = known.text(Key::Url).filter(is_quoted).map(str::len);
+        let code = known.text_or_number(Key::HttpStatus);
         let mut words = reported.into_iter().flat_map(words);
-        (is_specific(&code) && words.any(|word| word == code)).then_some(code.len())
+        let code = code.filter(|code| words.any(|word| *code == word));
+        url.or(code.map(|code| code.len()))
     };
     lengths.max().or_else(status).unwrap_or(0)
 }

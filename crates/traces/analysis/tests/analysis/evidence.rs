@@ -82,6 +82,26 @@ fn a_message_is_followed_through_spans_that_have_none() {
 }
 
 #[test]
+fn a_status_is_weaker_evidence_than_a_url() {
+    let gateway = "
+        GET@edge 0-90 ! Request failed with status code 503
+          order@shop 2-88 !
+            recommend 5-10 http.status_code=503 !
+            items 12-40
+            SELECT 45-86 ! connection refused";
+    assert_eq!(candidates(gateway), "SELECT or recommend");
+    for (url, expected) in [("http://stock/x", "stock"), ("/", "stock or page")] {
+        let trace = format!(
+            "page@shop 0-40 ! HTTPStatusError: Server error '500' for url '{url}'
+               GET 2-30 url.full=http://stock/x http.status_code=500 !
+                 stock@stock 3-29 ! KeyError: 'sku'
+               send() 32-34"
+        );
+        assert_eq!(candidates(&trace), expected);
+    }
+}
+
+#[test]
 fn without_a_repeated_message_a_rollback_leaves_two_candidates() {
     for (own, rollback, expected) in [
         ("", "release 40-60 ! no such hold", "release or charge"),
