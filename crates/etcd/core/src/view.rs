@@ -6,6 +6,16 @@ use crate::pb::{AlarmMember, KeyValue, Member};
 use crate::{Error, KeyRange, Result, Revision, Table, Visitor};
 use bytes::{Buf, Bytes};
 use prost::Message;
+use std::collections::{BTreeMap, btree_map};
+use std::iter::Peekable;
+
+/// The most history that a scan in the past reads to find the keys that were deleted since.
+const RECENT: Slice = Slice {
+    changes_max: 128,
+    bytes_max: 256 << 10,
+};
+
+type Deleted = Peekable<btree_map::IntoIter<Bytes, Version>>;
 
 /// The state after some command.
 #[derive(Clone, Copy)]
@@ -129,11 +139,56 @@ impl<'a> View<'a> {
             KeyRange::From(first) => (first, layout::end_of(&[layout::LATEST])),
             KeyRange::Between(first, end) => (first, layout::latest(end)),
         };
-        let visit: Visitor<'_> = &mut |key, latest| visit(&key[1..], Version::decode(latest)?);
-        match position >= self.now() {
-            true => self.table.scan_present(&layout::latest(first), &end, visit),
-            false => self.table.scan(&layout::latest(first), &end, visit),
+        let first = layout::latest(first);
+        let Some(mut deleted) = self.deleted_since(range, position)? else {
+            let visit: Visitor<'_> = &mut |key, latest| visit(&key[1..], Version::decode(latest)?);
+            return self.table.scan(&first, &end, visit);
+        };
+        // Visits the deleted keys before a present one, and then that one.
+        let mut visit_through = |present: Option<(&[u8], Version)>| {
+            while let Some((key, latest)) =
+                deleted.next_if(|it| present.is_none_or(|p| it.0 <= p.0))
+            {
+                if present.is_none_or(|it| key != it.0) && !visit(&key, latest)? {
+                    return Ok(false);
+                }
+            }
+            present.map_or(Ok(true), |(key, latest)| visit(key, latest))
+        };
+        let mut continues = true;
+        self.table.scan_present(&first, &end, &mut |key, latest| {
+            continues = visit_through(Some((&key[1..], Version::decode(latest)?)))?;
+            Ok(continues)
+        })?;
+        match continues {
+            true => visit_through(None).map(drop),
+            false => Ok(()),
         }
+    }
+
+    /// The keys of `range` that were deleted from `position` on, in order and with their latest versions. A scan that adds them
+    /// may skip all other deleted keys. Returns `None` if that much history is too long to read.
+    fn deleted_since(&self, range: &KeyRange, position: Position) -> Result<Option<Deleted>> {
+        let (mut deleted, mut changes, mut bytes) = (BTreeMap::new(), 0, 0);
+        let mut is_short = self.summary.revision - position.revision < RECENT.changes_max.into();
+        if is_short && position < self.now() {
+            let [first, end] = [position, self.now()].map(layout::change);
+            self.table.scan(&first, &end, &mut |_, kv| {
+                (changes, bytes) = (changes + 1, bytes + kv.len());
+                is_short = changes <= RECENT.changes_max && bytes <= RECENT.bytes_max as usize;
+                if is_short
+                    && let KeyValue {
+                        key, version: 0, ..
+                    } = KeyValue::decode(kv)?
+                    && range.contains(&key)
+                    && let Some(latest) = self.latest(&key)?
+                {
+                    deleted.insert(key, latest);
+                }
+                Ok(is_short)
+            })?;
+        }
+        Ok(is_short.then(|| deleted.into_iter().peekable()))
     }
 
     /// A revision from `first` on, before which no key of `range` has changed. This reads no values, and gives up after

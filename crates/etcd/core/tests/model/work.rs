@@ -29,6 +29,13 @@ impl Table for Counting {
             visit(key, value)
         })
     }
+
+    fn scan_present(&self, first: &[u8], end: &[u8], visit: Visitor<'_>) -> Result<()> {
+        self.0.scan_present(first, end, &mut |key, value| {
+            self.1.set(self.1.get() + i64::from(key[0] == self.2));
+            visit(key, value)
+        })
+    }
 }
 
 struct Events(i64);
@@ -159,6 +166,23 @@ fn a_page_in_the_past_reads_only_the_history_of_its_own_keys() -> Result<()> {
     assert!(page.kvs.iter().all(|kv| kv.value == "old"));
     // Each of the two calls may look one key ahead.
     assert!(table.1.get() <= 2 * 11, "{}", table.1.get());
+    Ok(())
+}
+
+/// The response to a transaction that reads and writes is such a page too.
+#[test]
+fn a_page_in_the_recent_past_skips_the_keys_that_were_deleted_before() -> Result<()> {
+    let (mut table, keys) = (MemoryTable::default(), Vec::from_iter(0..1000));
+    change(&mut table, &keys, Some("value"))?;
+    change(&mut table, &keys[4..], None)?;
+    change(&mut table, &[0, 2, 3], None)?;
+    change(&mut table, &[2, 5], Some("new"))?;
+    let table = Counting(table, Cell::new(0), b'k');
+    let recent = page(&table, 3, 0)?;
+    let keys = Vec::from_iter(recent.kvs.iter().map(|kv| &kv.key));
+    assert_eq!(keys, ["0000", "0001", "0002", "0003"]);
+    assert_eq!(table.1.get(), 2 * 3);
+    assert_eq!(page(&table, 2, 1)?.count, 1000);
     Ok(())
 }
 
