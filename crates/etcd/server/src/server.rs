@@ -264,8 +264,7 @@ impl Server {
         self.store_for(caller, false, command).await
     }
 
-    /// Like [`Server::apply_for`]. If the command `needs_room`, that is checked now, and for a long one after each wait. Only
-    /// such a command is refused by an overloaded leader.
+    /// Like [`Server::apply_for`]. If the command `needs_room`, that is checked now, and for a long one after each wait.
     pub(crate) async fn store_for(
         &self,
         caller: &Caller,
@@ -275,7 +274,7 @@ impl Server {
         let has_room = || self.check_room().is_ok();
         let terms = match needs_room {
             true => self.check_room().map(|()| Terms::Storing(&has_room))?,
-            false => Terms::Essential,
+            false => Terms::Ordinary,
         };
         // The log checks this too, but strangers must not be able to fill it.
         self.require(caller, |access| access.identified()).await?;
@@ -297,11 +296,10 @@ impl Server {
             true => deadline::wait(&self.config, applied).await,
             false => Ok(applied.await),
         };
+        let busy = || etcd_error(Code::ResourceExhausted, "too many requests");
         let refusal = |error: RequestError| match (error, terms) {
-            (RequestError::Busy, Terms::Storing(_)) => {
-                let busy = || etcd_error(Code::ResourceExhausted, "too many requests");
-                self.check_room().err().unwrap_or_else(busy)
-            }
+            (RequestError::Busy, Terms::Storing(_)) => self.check_room().err().unwrap_or_else(busy),
+            (RequestError::Busy, Terms::Ordinary) => busy(),
             (error, _) => unavailable(error),
         };
         let outcome = applied
