@@ -30,8 +30,9 @@ const LOAD_TIME: Duration = Duration::from_secs(*TTL_SECONDS.end() + 1);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// A holder gives up after this time.
-const RENEWAL_TIME: Duration = Duration::from_secs(15);
+/// A holder gives up after this time, which outlasts the longest load. An overloaded leader may refuse a renewal until a timer has
+/// waited for five election timeouts, and the timer of the holder's own lease may come after another one that waits as long.
+const RENEWAL_TIME: Duration = Duration::from_secs(30);
 
 /// A member that has had a fault may need this long to reconnect and to catch up.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
@@ -161,6 +162,13 @@ impl Holder<'_> {
             }
             sleep(RETRY_PAUSE);
         };
+        if !errors.is_empty() {
+            let (time, count, now) = (world.now() - begun, errors.len(), world.now());
+            let late = now.saturating_sub(deadline);
+            world.note(&format!(
+                "a renewal ends after {time:.1?} and {count} errors, {late:.1?} past its deadline"
+            ));
+        }
         let is_in_time = begun + Duration::from_millis(*LEAD_MS.start()) <= deadline + RETRY_PAUSE;
         // Any fault can keep a request from the leader.
         let is_calm = world.impaired_since(requested.saturating_sub(SETTLING_TIME)) == 0;
