@@ -67,12 +67,12 @@ impl Baseline {
         self.median
     }
 
-    /// Counts a span by its start time and the bucket of its duration.
-    pub(crate) fn observe(&mut self, start: u64, bucket: usize) {
+    /// Counts a span by its start time and its duration.
+    pub(crate) fn observe(&mut self, start: u64, duration: u64) {
         if self.current.total() == 0 {
             self.since = start;
         }
-        self.current.count(bucket);
+        self.current.count(duration);
         self.late = match start.abs_diff(self.since) >= PERIOD_NS {
             true => self.late + 1,
             false => 0,

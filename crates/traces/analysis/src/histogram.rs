@@ -12,6 +12,8 @@ pub(crate) struct Histogram {
     /// No count exceeds [`DECAY_AT`].
     counts: Box<[u16; BUCKETS]>,
     total: u32,
+    /// The shortest and the longest duration, between which every percentile lies.
+    pub(crate) bounds: (u64, u64),
 }
 
 impl Default for Histogram {
@@ -19,6 +21,7 @@ impl Default for Histogram {
         Histogram {
             counts: Box::new([0; BUCKETS]),
             total: 0,
+            bounds: (u64::MAX, 0),
         }
     }
 }
@@ -28,15 +31,15 @@ impl Histogram {
         self.total
     }
 
-    pub(crate) fn count(&mut self, bucket: usize) {
-        self.counts[bucket] += 1;
+    pub(crate) fn count(&mut self, duration: u64) {
+        self.bounds = (self.bounds.0.min(duration), self.bounds.1.max(duration));
+        self.counts[bucket(duration)] += 1;
         self.total += 1;
         self.decay();
     }
 
     pub(crate) fn clear(&mut self) {
-        self.counts.fill(0);
-        self.total = 0;
+        *self = Histogram::default();
     }
 
     fn decay(&mut self) {
@@ -59,7 +62,8 @@ impl Histogram {
             below += u32::from(*count);
             below >= wanted
         });
-        found.map_or(u64::MAX, middle)
+        let (least, greatest) = self.bounds;
+        found.map_or(u64::MAX, |bucket| middle(bucket).max(least).min(greatest))
     }
 
     /// The counts, without trailing zeros.
@@ -69,8 +73,11 @@ impl Histogram {
         counts.iter().copied().map(u32::from).collect()
     }
 
-    pub(crate) fn restored(counts: &[u32]) -> Self {
-        let mut histogram = Histogram::default();
+    pub(crate) fn restored(counts: &[u32], bounds: Option<(u64, u64)>) -> Self {
+        let mut histogram = Histogram {
+            bounds: bounds.unwrap_or((0, u64::MAX)),
+            ..Histogram::default()
+        };
         for (own, count) in histogram.counts.iter_mut().zip(counts) {
             *own = (*count).min(DECAY_AT) as u16;
         }
@@ -81,7 +88,7 @@ impl Histogram {
 }
 
 /// The bucket of a duration in nanoseconds: four times the binary logarithm of its microseconds, rounded down.
-pub(crate) fn bucket(duration: u64) -> usize {
+fn bucket(duration: u64) -> usize {
     // That is the exponent of the fourth power, which costs less than a call of `log2`.
     let micros = duration as f64 / FIRST_BUCKET_NS;
     let square = micros * micros;
@@ -102,7 +109,7 @@ mod tests {
     fn percentiles_are_within_nine_percent() {
         let mut histogram = Histogram::default();
         for duration in 1..=10_000 {
-            histogram.count(bucket(duration * 10_000));
+            histogram.count(duration * 10_000);
         }
         for (percentile, exact) in [(0.5, 50e6), (0.99, 99e6), (1.0, 100e6)] {
             let off = histogram.percentile(percentile) as f64 / exact;
@@ -113,10 +120,10 @@ mod tests {
     #[test]
     fn old_counts_decay() {
         let mut histogram = Histogram::default();
-        (0..DECAY_AT).for_each(|_| histogram.count(bucket(1_000_000_000)));
-        assert!(histogram.percentile(0.99) > 900_000_000);
+        (0..DECAY_AT).for_each(|_| histogram.count(1_000_000_000));
+        assert_eq!(histogram.percentile(0.99), 1_000_000_000);
         // Ten halvings later, the slow spans are fewer than one in a hundred.
-        (0..10 * DECAY_AT).for_each(|_| histogram.count(bucket(1_000_000)));
+        (0..10 * DECAY_AT).for_each(|_| histogram.count(1_000_000));
         assert!(histogram.percentile(0.99) < 1_100_000);
         assert!(histogram.total < DECAY_AT);
     }

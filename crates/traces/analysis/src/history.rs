@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::baseline::{self, Baseline, Periods};
 pub use crate::histogram::DECAY_AT;
-use crate::histogram::{Histogram, bucket};
+use crate::histogram::Histogram;
 use crate::patterns::Unusual as Rule;
 use crate::{LastUse, SpanIndex, is_same_namespace, quota, times};
 
@@ -87,6 +87,9 @@ struct Saved {
     /// The last uses, in the same order; empty if all are recent. Files of releases up to 0.6 lack them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     used: Vec<LastUse>,
+    /// The shortest and the longest duration of each of `operations`. Files of releases up to 0.9 lack them.
+    #[serde(default)]
+    bounds: Vec<(u64, u64)>,
 }
 
 impl From<History> for Saved {
@@ -100,6 +103,7 @@ impl From<History> for Saved {
             used.clear();
         }
         let periods = all.map(|latencies| latencies.baseline.saved()).collect();
+        let bounds = Vec::from_iter(operations.iter().map(|(_, own)| own.histogram.bounds));
         let operations = operations.into_iter();
         Saved {
             max: history.max,
@@ -109,6 +113,7 @@ impl From<History> for Saved {
                 .collect(),
             periods,
             used,
+            bounds,
         }
     }
 }
@@ -119,11 +124,12 @@ impl From<Saved> for History {
             saved.periods.into_iter().skip(1),
             saved.used.into_iter().skip(1),
         );
-        let mut history = History::new(saved.max);
+        let (mut history, mut bounds) = (History::new(saved.max), saved.bounds.into_iter());
         for (operation, counts) in saved.operations.into_iter().take(saved.max) {
+            let histogram = Histogram::restored(&counts, bounds.next());
             history.insert(
                 operation,
-                Latencies::restored(&counts, periods.next(), used.next()),
+                Latencies::restored(histogram, periods.next(), used.next()),
             );
         }
         history
@@ -188,10 +194,9 @@ impl History {
             None => self.admit(named),
         };
         let Some(latencies) = latencies else { return };
-        let bucket = bucket(duration);
         latencies.used = LastUse::RECENT;
-        latencies.histogram.count(bucket);
-        latencies.baseline.observe(span.start, bucket);
+        latencies.histogram.count(duration);
+        latencies.baseline.observe(span.start, duration);
     }
 
     /// Removes the operations that have had no span for `max_age`. See [`LastUse`].
@@ -275,8 +280,7 @@ struct Latencies {
 }
 
 impl Latencies {
-    fn restored(counts: &[u32], periods: Option<Periods>, used: Option<LastUse>) -> Self {
-        let histogram = Histogram::restored(counts);
+    fn restored(histogram: Histogram, periods: Option<Periods>, used: Option<LastUse>) -> Self {
         let of_counts = || Baseline::fixed(histogram.percentile(0.99), histogram.total()).saved();
         Latencies {
             baseline: Baseline::restored(periods.unwrap_or_else(of_counts)),
