@@ -17,8 +17,9 @@ const HEADERS_MAX: usize = 8;
 const VALUE_BYTES_MAX: usize = 400;
 
 /// Parts of the warnings that leave a search valid: it lists fewer matches, or has read a huge trace in part. Such a trace
-/// must not make all searches fail. Other nodes send their warnings as text.
-pub(crate) const SHORTENED_SEARCH: [&str; 4] = [
+/// must not make all searches fail, and neither must one absent node in AP mode. Other nodes send their warnings as text.
+pub(crate) const SHORTENED_SEARCH: [&str; 5] = [
+    "while they wait in the outbox",
     "more traces match",
     "matching spans are not listed",
     "only a part of its spans was examined",

@@ -34,6 +34,8 @@ async fn spans_that_a_minority_has_accepted_complete_their_traces_afterwards() {
         sealed_with(&cluster.nodes[1], trace, 2).await;
     }
     assert!(search(&cluster, 0).contains(&format!("wait in the outbox of node {alone}")));
+    let found = cluster.nodes[0].json("/tempo/api/search?limit=1");
+    assert!(found.is_some(), "the search of Grafana has failed");
     let refused = said(&cluster.command(0, &["remove", &alone]));
     assert!(
         refused.contains("its outbox may have the only copy"),
