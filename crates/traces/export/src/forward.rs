@@ -24,12 +24,12 @@
 //! | gRPC | HTTP | then |
 //! |---|---|---|
 //! | OK | 2xx | taken; spans that a partial success rejects are counted and not sent again |
-//! | UNAVAILABLE, ABORTED, DATA_LOSS, RESOURCE_EXHAUSTED with RetryInfo | 429, 502, 503, and others with Retry-After | tried again; no request is sent before the time that the backend names, up to an hour |
+//! | UNAVAILABLE, ABORTED, DATA_LOSS, RESOURCE_EXHAUSTED with RetryInfo | 429, 502, 503, and others with Retry-After | tried again, not before the time that the backend names, up to an hour |
 //! | CANCELLED, DEADLINE_EXCEEDED | 408, 504 | likewise, in smaller requests |
 //! | no answer in time, or the connection ends before it | likewise | tried again, in smaller requests |
 //! | no connection | likewise | tried again |
 //! | UNAUTHENTICATED, NOT_FOUND, UNIMPLEMENTED | 401, 404, 405, 407, 415, 501, 3xx | tried again, after the longest pause |
-//! | INVALID_ARGUMENT | 400, 422 | refused; an accepted request without spans also counts as evidence against the trace |
+//! | INVALID_ARGUMENT | 400, 422 | refused; fewer accepted requests are needed as evidence against the trace |
 //! | OUT_OF_RANGE | 413 | likewise, after a long trace has been split |
 //! | RESOURCE_EXHAUSTED without RetryInfo | | refused, after a long trace has been split |
 //! | all others | all others | refused |

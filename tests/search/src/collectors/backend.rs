@@ -21,6 +21,7 @@ const REFUSED_EVERY: TraceNumber = 8;
 pub(super) struct Backend {
     accepted: Arc<Mutex<BTreeSet<TraceNumber>>>,
     hangs: Arc<AtomicBool>,
+    accepts_all: Arc<AtomicBool>,
 }
 
 impl Backend {
@@ -47,6 +48,11 @@ impl Backend {
         self.hangs.store(hangs, Ordering::Relaxed);
     }
 
+    /// A refused trace waits for further traffic, which a node does not get during a check or while it leaves.
+    pub(super) fn accept_all(&self, accepts_all: bool) {
+        self.accepts_all.store(accepts_all, Ordering::Relaxed);
+    }
+
     fn serve(&self, mut stream: &TcpStream) -> io::Result<()> {
         let mut reader = BufReader::new(stream);
         loop {
@@ -54,7 +60,8 @@ impl Backend {
             while self.hangs.load(Ordering::Relaxed) {
                 thread::sleep(Duration::from_millis(200));
             }
-            let status = if traces.iter().any(|it| it % REFUSED_EVERY == 0) {
+            let accepts_all = self.accepts_all.load(Ordering::Relaxed);
+            let status = if !accepts_all && traces.iter().copied().any(is_refused) {
                 "400 Bad Request"
             } else {
                 self.accepted.lock().extend(traces);
@@ -64,6 +71,10 @@ impl Backend {
             stream.write_all(response.as_bytes())?;
         }
     }
+}
+
+pub(super) fn is_refused(trace: TraceNumber) -> bool {
+    trace.is_multiple_of(REFUSED_EVERY)
 }
 
 fn read_body(reader: &mut BufReader<&TcpStream>) -> io::Result<Vec<u8>> {

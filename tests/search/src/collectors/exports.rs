@@ -54,7 +54,20 @@ impl Collectors {
 
     pub(super) fn check_exports(&self) {
         if let Some(backend) = &self.backend {
+            self.require_export("forwarded, unless the backend refuses them", || {
+                let mut traces = self.traces.lock().to_export();
+                traces.retain(|trace| backend::is_refused(*trace));
+                &traces | &self.forwarded(backend)
+            });
+            backend.accept_all(true);
+            // The pause before a refused trace is sent again can be as long as the recovery time.
+            let promised = self.traces.lock().to_export();
+            let _ = self.world.try_for(|| {
+                let is_done = promised.is_subset(&self.forwarded(backend));
+                is_done.then_some(()).ok_or_else(String::new)
+            });
             self.require_export("forwarded or kept as refused", || self.forwarded(backend));
+            backend.accept_all(false);
         }
         if self.has_archive {
             self.require_export("archived", || self.archived());

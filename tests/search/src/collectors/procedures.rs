@@ -158,6 +158,7 @@ impl Collectors {
             .wait_for("a node answers", || self.status_at(node));
         let id = &status["node"];
         self.settings.lock().leaving.insert(node);
+        self.backend.iter().for_each(|it| it.accept_all(true));
         let (begun, mut is_stopped) = (self.world.now(), stops_it);
         let entry = |status: &Value| nodes_in(status).iter().find(|it| it["id"] == *id).cloned();
         let remove = || match entry(&self.status_at(asked)?) {
@@ -195,6 +196,7 @@ impl Collectors {
                 false => Ok(()),
             }
         });
+        self.backend.iter().for_each(|it| it.accept_all(false));
         self.world.retire(node);
         if !self.settings.lock().drained.contains(&node) {
             self.traces.lock().lose_outbox(node);

@@ -59,6 +59,14 @@ impl Kind {
     pub(crate) fn blames_content(self) -> bool {
         matches!(self, Kind::Invalid | Kind::TooLong)
     }
+
+    /// The time for which the backend has asked to wait.
+    pub(crate) fn delay(self) -> Duration {
+        match self {
+            Kind::Later(delay) | Kind::Less(delay) => delay,
+            _ => Duration::ZERO,
+        }
+    }
 }
 
 impl Failure {

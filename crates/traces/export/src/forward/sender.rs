@@ -81,6 +81,13 @@ enum Sent {
     Stopped,
 }
 
+/// The first failure of the traces that were taken from the queue together.
+#[derive(Clone, Copy, Default)]
+pub(super) struct FirstFailure {
+    /// [`Suspects::accepted`] at that time, or `None` if they have not failed.
+    accepted: Option<u64>,
+}
+
 pub(crate) struct Sender {
     pub(crate) queue: Arc<Queue>,
     pub(crate) counters: Arc<Counters>,
@@ -173,6 +180,7 @@ impl Sender {
         // Each with how often it was too much and could not be divided. The last is sent next.
         let mut pieces = vec![(parts, 0)];
         let (accepted, mut was_refused) = (self.suspects.accepted(), false);
+        let mut first_failure = FirstFailure::default();
         while let Some((parts, late)) = pieces.pop() {
             // The backend may take less at once than when they were taken from the queue.
             let is_long = length(&parts) / 3 > self.pace.bytes() / 2;
@@ -180,12 +188,22 @@ impl Sender {
                 true => Sent::TooMuch,
                 false => {
                     let is_doubted = was_refused || parts.len() == 1;
-                    self.send(&parts, late, is_doubted.then_some(accepted))
-                        .await
+                    self.send(
+                        &parts,
+                        late,
+                        is_doubted.then_some(accepted),
+                        &mut first_failure,
+                    )
+                    .await
                 }
             };
             match sent {
-                Sent::Taken(taken) => self.taken(&parts, taken),
+                Sent::Taken(taken) => {
+                    if first_failure.accepted.is_none() && !parts.is_empty() {
+                        self.suspects.note_accepted_at_once();
+                    }
+                    self.taken(&parts, taken);
+                }
                 Sent::Refused(failure) => {
                     was_refused = true;
                     let divided = match &parts[..] {
@@ -194,7 +212,10 @@ impl Sender {
                     };
                     match divided {
                         Ok([first, second]) => pieces.extend([(second, 0), (first, 0)]),
-                        Err(mut alone) => self.suspend(alone.remove(0), failure, &suspend).await,
+                        Err(mut alone) => {
+                            self.suspend(alone.remove(0), failure, first_failure, &suspend)
+                                .await;
+                        }
                     }
                     if let Some(pause) = self.suspects.note_refusal() {
                         self.rest(pause).await;
@@ -216,12 +237,19 @@ impl Sender {
     }
 
     /// Takes a part that was refused alone out of the way of the others.
-    async fn suspend(&self, part: Part, failure: Failure, suspend: &mpsc::Sender<Suspect>) {
+    async fn suspend(
+        &self,
+        part: Part,
+        failure: Failure,
+        first_failure: FirstFailure,
+        suspend: &mpsc::Sender<Suspect>,
+    ) {
         self.count_retry();
         self.note(failure.reason);
         if self.suspects.has_room() || !self.requeue(&part).await {
             // After an error the sender has stopped, and the part stays in the queue.
-            let _ = suspend.send(self.suspects.admit(part, failure.kind)).await;
+            let suspect = self.suspects.admit(part, failure.kind, first_failure);
+            let _ = suspend.send(suspect).await;
         }
     }
 
@@ -275,7 +303,13 @@ impl Sender {
     /// Sends parts in one request, again after failures that should pass. They were `late` so often before.
     ///
     /// With `doubted_since`, the attempts end early if the backend has accepted more than that number of requests.
-    async fn send(&self, parts: &[Part], mut late: u32, doubted_since: Option<u64>) -> Sent {
+    async fn send(
+        &self,
+        parts: &[Part],
+        mut late: u32,
+        doubted_since: Option<u64>,
+        first_failure: &mut FirstFailure,
+    ) -> Sent {
         if parts.is_empty() {
             return Sent::Taken(Taken::default());
         }
@@ -287,7 +321,7 @@ impl Sender {
                 return Sent::Stopped;
             }
             let begun = Instant::now();
-            let failure = match self.request(message.clone(), late).await {
+            let failure = match self.request(message.clone(), late, first_failure).await {
                 Ok(taken) => {
                     turn.answered(bytes, begun.elapsed());
                     return Sent::Taken(taken);
@@ -310,9 +344,12 @@ impl Sender {
                 Kind::Misconfigured => self.config.longest_pause,
                 Kind::Unreachable => self.backoff.pause(failures),
                 Kind::Later(_) | Kind::Less(_) if must_split || failures < attempts => {
-                    self.backoff.pause(failures)
+                    self.backoff.pause(failures).max(failure.kind.delay())
                 }
-                _ => return Sent::Refused(failure),
+                _ => {
+                    self.rest_as_asked(failure.kind).await;
+                    return Sent::Refused(failure);
+                }
             };
             self.count_retry();
             self.note(failure.reason);
@@ -324,7 +361,14 @@ impl Sender {
         }
     }
 
-    /// Waits for as long as the backend has asked in any response. `None` if the sender is stopped.
+    /// Waits for as long as the backend has asked in one response.
+    pub(super) async fn rest_as_asked(&self, kind: Kind) {
+        if !kind.delay().is_zero() {
+            self.rest(kind.delay()).await;
+        }
+    }
+
+    /// Waits for as long as the backend has postponed all requests. `None` if the sender is stopped.
     pub(super) async fn wait_as_asked(&self) -> Option<()> {
         while !self.is_stopped() {
             let not_before = *self.not_before.lock();
@@ -338,15 +382,24 @@ impl Sender {
     }
 
     /// Makes one request, with more time for a message that was `late` before.
-    pub(super) async fn request(&self, message: Bytes, late: u32) -> Result<Taken, Failure> {
+    ///
+    /// A delay in the response applies to all requests, unless the backend has accepted another one since these traces first failed.
+    /// Then the traces may be the reason, and only the caller waits. An overloaded backend will postpone the next new request too.
+    pub(super) async fn request(
+        &self,
+        message: Bytes,
+        late: u32,
+        first_failure: &mut FirstFailure,
+    ) -> Result<Taken, Failure> {
         let timeout = self.config.timeout * (1 << late.min(MORE_TIME));
         let answer = self.client.send(message, timeout).await;
         self.counters.requests.fetch_add(1, Ordering::Relaxed);
-        if let Err(failure) = &answer
-            && let Kind::Later(delay) | Kind::Less(delay) = failure.kind
-        {
-            let mut not_before = self.not_before.lock();
-            *not_before = (Instant::now() + delay).max(*not_before);
+        if let Err(failure) = &answer {
+            let accepted = self.suspects.accepted();
+            if *first_failure.accepted.get_or_insert(accepted) == accepted {
+                let mut not_before = self.not_before.lock();
+                *not_before = (Instant::now() + failure.kind.delay()).max(*not_before);
+            }
         }
         answer
     }

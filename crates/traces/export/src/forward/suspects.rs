@@ -6,23 +6,27 @@
 //! - A refusal is a *strike* if the backend has accepted another request since the suspect's previous attempt.
 //! - When any suspect is accepted after all, the backend is unreliable, and all strikes are cancelled.
 //! - A suspect with [`STRIKES`] strikes is set aside.
+//! - If the status blames the content, as many refusals suffice, of which [`CLEAR_STRIKES`] are *clear*: they follow a request that
+//!   the backend accepted at its first attempt. So a quiet collector needs few further traces.
 //!
 //! While the backend accepts nothing, the suspects take turns to probe it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_process::backoff::Backoff;
 use tokio::sync::{Semaphore, watch};
 
 use super::answer::{Failure, Kind, Taken};
 use super::part::Part;
-use super::sender::{MORE_TIME, Sender};
+use super::sender::{FirstFailure, MORE_TIME, Sender};
 
 /// With the default pauses, so many strikes take more than half a minute, or about a second if the status blames the content.
 const STRIKES: u32 = 8;
+
+/// The clear strikes after which a status that blames the content is believed.
+const CLEAR_STRIKES: u32 = 3;
 
 /// The memory for all suspects. Further ones return to the end of the queue.
 const MEMORY_BYTES: usize = 16 << 20;
@@ -38,9 +42,6 @@ const STAY_PAUSES: u32 = 4;
 /// Pauses double after so many refusals in a row. Fewer are normal while a request is halved to find one trace.
 const REFUSALS_PER_STEP: u32 = 16;
 
-/// An OTLP message with one empty `ResourceSpans`. Some servers refuse a request without a body.
-const NO_SPANS: &[u8] = &[0x0a, 0];
-
 /// A part that the backend has refused in a request of its own.
 pub(super) struct Suspect {
     part: Part,
@@ -48,6 +49,27 @@ pub(super) struct Suspect {
     kind: Kind,
     /// [`Suspects::accepted`] at the latest failure.
     accepted: u64,
+    /// [`State::accepted_at_once`] before the latest attempt.
+    accepted_at_once: u64,
+    first_failure: FirstFailure,
+}
+
+/// The evidence against one suspect since the backend last accepted any suspect.
+#[derive(Default)]
+struct Evidence {
+    refusals: u32,
+    strikes: u32,
+    clear_strikes: u32,
+}
+
+impl Evidence {
+    /// Counts a refusal, and returns whether the suspect is to be set aside.
+    fn add(&mut self, kind: Kind, is_strike: bool, is_clear: bool) -> bool {
+        self.refusals = self.refusals.saturating_add(1);
+        self.strikes += u32::from(is_strike);
+        self.clear_strikes += u32::from(is_clear && kind.blames_content());
+        self.strikes >= STRIKES || (self.refusals >= STRIKES && self.clear_strikes >= CLEAR_STRIKES)
+    }
 }
 
 /// The evidence about the backend that all suspects share.
@@ -68,6 +90,8 @@ struct State {
     memory_bytes: usize,
     /// Suspects that were accepted after all.
     acquitted: u64,
+    /// Requests that were accepted at their first attempt.
+    accepted_at_once: u64,
     /// Bytes that have left their place in the queue.
     settled_bytes: u64,
     /// Refusals of requests from the queue since the latest acceptance.
@@ -98,6 +122,10 @@ impl Suspects {
         self.accepted.send_modify(|accepted| *accepted += 1);
     }
 
+    pub(super) fn note_accepted_at_once(&self) {
+        self.state.lock().accepted_at_once += 1;
+    }
+
     pub(super) fn note_settled(&self, bytes: usize) {
         self.state.lock().settled_bytes += bytes as u64;
     }
@@ -115,7 +143,7 @@ impl Suspects {
         self.state.lock().memory_bytes < MEMORY_BYTES
     }
 
-    pub(super) fn admit(&self, part: Part, kind: Kind) -> Suspect {
+    pub(super) fn admit(&self, part: Part, kind: Kind, first_failure: FirstFailure) -> Suspect {
         let mut state = self.state.lock();
         state.suspects += 1;
         state.memory_bytes += memory_bytes(&part);
@@ -124,6 +152,8 @@ impl Suspects {
             part,
             kind,
             accepted,
+            accepted_at_once: state.accepted_at_once,
+            first_failure,
         }
     }
 
@@ -159,21 +189,17 @@ impl Sender {
         let (since, settled_bytes) = (Instant::now(), state.lock().settled_bytes);
         let mut acquitted = state.lock().acquitted;
         // A trial is an attempt at a time when the backend accepts other requests.
-        let (mut attempts, mut trials, mut strikes) = (0_u64, 0_u32, 0);
+        let (mut trials, mut evidence) = (0_u32, Evidence::default());
         loop {
             let steps = match suspect.kind.blames_content() {
                 true => trials / STRIKES,
                 false => trials,
             };
             self.rest(self.backoff.pause(steps.saturating_add(1))).await;
-            attempts += 1;
-            // Leaving out every third check keeps the attempts out of step with a backend that fails every other request.
-            let may_check = suspect.kind.blames_content() && !attempts.is_multiple_of(3);
-            let is_trial = self.wait_for_turn(suspect.accepted).await
-                || (may_check && self.accepts_no_spans().await);
-            let is_slow = matches!(suspect.kind, Kind::Less(_));
-            let late = if is_slow { MORE_TIME } else { 0 };
-            let Failure { kind, reason } = match self.send_apart(&suspect.part.bytes, late).await? {
+            let is_trial = self.wait_for_turn(suspect.accepted).await;
+            let at_once = state.lock().accepted_at_once;
+            let is_clear = std::mem::replace(&mut suspect.accepted_at_once, at_once) != at_once;
+            let Failure { kind, reason } = match self.send_apart(suspect).await? {
                 Ok(taken) => {
                     state.lock().acquitted += 1;
                     self.taken(std::slice::from_ref(&suspect.part), taken);
@@ -184,11 +210,10 @@ impl Sender {
             (suspect.kind, suspect.accepted) = (kind, self.suspects.accepted());
             let now_acquitted = state.lock().acquitted;
             if std::mem::replace(&mut acquitted, now_acquitted) != now_acquitted {
-                strikes = 0;
+                evidence = Evidence::default();
             }
             trials = trials.saturating_add(is_trial.into());
-            strikes += u32::from(is_trial && kind.is_refusal());
-            if strikes == STRIKES {
+            if kind.is_refusal() && evidence.add(kind, is_trial, is_clear) {
                 self.set_aside(&suspect.part, &reason).await;
                 return Some(());
             }
@@ -196,6 +221,7 @@ impl Sender {
             if !is_trial {
                 self.note(reason);
             }
+            self.rest_as_asked(kind).await;
             let holds_back = since.elapsed() / STAY_PAUSES > self.config.longest_pause
                 && state.lock().settled_bytes - settled_bytes > HELD_BACK_BYTES;
             // Only parts from the queue are split.
@@ -221,21 +247,16 @@ impl Sender {
         }
     }
 
-    /// Whether the backend accepts a request that differs from a suspect's only in its content. This is weak evidence, because
-    /// backends answer such a request without their storage. It counts only against a status that blames the content.
-    async fn accepts_no_spans(&self) -> bool {
-        let answer = self.send_apart(&Bytes::from_static(NO_SPANS), 0).await;
-        let is_accepted = matches!(answer, Some(Ok(_)));
-        if is_accepted {
-            self.suspects.state.lock().probes = 0;
-        }
-        is_accepted
-    }
-
     /// Makes one request that has no effect on the pace. `None` if the sender is stopped.
-    async fn send_apart(&self, message: &Bytes, late: u32) -> Option<Result<Taken, Failure>> {
+    async fn send_apart(&self, suspect: &mut Suspect) -> Option<Result<Taken, Failure>> {
         let _turn = self.suspects.turns.acquire().await.ok()?;
         self.wait_as_asked().await?;
-        Some(self.request(message.clone(), late).await)
+        let is_slow = matches!(suspect.kind, Kind::Less(_));
+        let late = if is_slow { MORE_TIME } else { 0 };
+        let message = suspect.part.bytes.clone();
+        Some(
+            self.request(message, late, &mut suspect.first_failure)
+                .await,
+        )
     }
 }

@@ -117,10 +117,24 @@ async fn a_refused_trace_is_set_aside_alone() {
         let poison = trace(99, 3, POISON, 0);
         offered.insert(13, poison.clone());
         offer(&forwarder, &offered);
+        // Only the acceptance of other traces shows that the backend works.
+        let mut sent = 20;
+        while forwarder.figures().refused_traces == 0 {
+            sent += 1;
+            assert!(sent < 1000, "the trace is never set aside");
+            offer(&forwarder, &traces(sent..=sent));
+            until("a good trace arrives", || {
+                backend.seen.spans().contains(&(sent, 2))
+            })
+            .await;
+        }
         until("an empty queue", || forwarder.figures().queued_bytes == 0).await;
-        assert_eq!(backend.seen.spans(), spans_of(1..=20));
+        assert_eq!(backend.seen.spans(), spans_of(1..=sent));
         let figures = forwarder.figures();
-        assert_eq!((figures.sent_traces, figures.refused_traces), (20, 1));
+        assert_eq!(
+            (u128::from(figures.sent_traces), figures.refused_traces),
+            (sent, 1)
+        );
         let files: Vec<_> = std::fs::read_dir(dir.path().join("refused"))
             .unwrap()
             .map(|entry| Bytes::from(std::fs::read(entry.unwrap().path()).unwrap()))

@@ -39,6 +39,8 @@ pub(crate) enum Answer {
     Exhausted(u64),
     /// 429 with Retry-After of one second.
     TooMany,
+    /// 429 with Retry-After of one hour.
+    Postponed,
     /// UNAUTHENTICATED or 401.
     Unauthenticated,
     /// INTERNAL or 500.
@@ -63,7 +65,8 @@ pub(crate) struct Seen {
     header: Mutex<Option<String>>,
     /// The status for [`POISON`], if it is not 400 or INVALID_ARGUMENT; zero to accept it.
     poison_status: Mutex<Option<u16>>,
-    needs_spans: AtomicBool,
+    postpones_poison: AtomicBool,
+    postponed: AtomicUsize,
 }
 
 impl Seen {
@@ -101,17 +104,23 @@ impl Seen {
         *self.poison_status.lock().unwrap() = Some(status);
     }
 
-    pub(crate) fn refuse_spanless_requests(&self) {
-        self.needs_spans.store(true, Ordering::Relaxed);
+    pub(crate) fn postpone_poison(&self) {
+        self.postpones_poison.store(true, Ordering::Relaxed);
+    }
+
+    /// The number of requests that got [`Answer::Postponed`].
+    pub(crate) fn postponed(&self) -> usize {
+        self.postponed.load(Ordering::Relaxed)
     }
 
     /// The status with which a request is refused for its content, if it is. `invalid` is the protocol's usual one.
     fn objection(&self, request: &ExportTraceServiceRequest, invalid: u16) -> Option<Answer> {
-        if self.needs_spans.load(Ordering::Relaxed) && spans(request).next().is_none() {
-            return Some(Answer::Status(invalid));
-        }
         let status = self.poison_status.lock().unwrap().unwrap_or(invalid);
         let is_refused = status != 0 && spans(request).any(|span| span.name == POISON);
+        if is_refused && self.postpones_poison.load(Ordering::Relaxed) {
+            self.postponed.fetch_add(1, Ordering::Relaxed);
+            return Some(Answer::Postponed);
+        }
         is_refused.then_some(Answer::Status(status))
     }
 
@@ -335,6 +344,9 @@ async fn http(State(seen): State<Arc<Seen>>, headers: HeaderMap, body: Bytes) ->
             "slowly",
         )
             .into_response(),
+        Err(Answer::Postponed) => {
+            (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "3600")]).into_response()
+        }
         Err(Answer::Unauthenticated) => (StatusCode::UNAUTHORIZED, "who?").into_response(),
         Err(Answer::Internal) => (StatusCode::INTERNAL_SERVER_ERROR, "oops").into_response(),
         Err(Answer::Stall) => std::future::pending().await,

@@ -48,6 +48,16 @@ impl Export {
         until("an empty queue", is_empty).await;
     }
 
+    /// Waits for so many further requests, unless a trace is set aside before.
+    async fn attempts(&self, count: u64) {
+        let requests = || self.forwarder.figures().requests;
+        let wanted = requests() + count;
+        until("further requests", || {
+            requests() >= wanted || self.refused() > 0
+        })
+        .await;
+    }
+
     /// Offers a trace, and waits until the backend has it.
     async fn pass(&self, id: u128) {
         offer(&self.forwarder, &traces(id..=id));
@@ -122,6 +132,45 @@ async fn traces_that_are_always_refused_are_set_aside_once_others_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lone_invalid_trace_stays_until_three_others_have_passed() {
+    for (protocol, status) in [
+        (Protocol::Http, 400),
+        (Protocol::Http, 413),
+        (Protocol::Grpc, 3),
+    ] {
+        // The backend would accept a request without spans.
+        let export = Export::refusing_poison(protocol, status);
+        offer(&export.forwarder, &poisoned(1001..=1001, 0));
+        export.attempts(40).await;
+        for id in 1..=3 {
+            assert_eq!(export.refused(), 0, "{status}, before trace {id}");
+            export.pass(id).await;
+            let is_counted = || u128::from(export.forwarder.figures().sent_traces) == id;
+            until("the trace is counted", is_counted).await;
+            export.attempts(2).await;
+        }
+        export.drained().await;
+        assert_eq!(export.refused(), 1, "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_retry_after_of_one_trace_delays_only_that_trace() {
+    let export = Export::refusing_poison(Protocol::Http, 429);
+    offer(&export.forwarder, &poisoned(1001..=1001, 0));
+    for id in 1..=3 {
+        export.pass(id).await;
+    }
+    let seen = &export.backend.seen;
+    seen.postpone_poison();
+    until("the trace is postponed", || seen.postponed() > 0).await;
+    for id in 4..=12 {
+        export.pass(id).await;
+    }
+    assert_eq!((seen.postponed(), export.refused()), (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn traces_that_are_always_postponed_stay_and_delay_no_other() {
     let export = Export::refusing_poison(Protocol::Http, 503);
     let offered = [poisoned(1001..=1003, 0), traces(1..=1)].concat();
@@ -151,7 +200,6 @@ async fn a_refused_part_of_a_trace_survives_a_restart() {
     let export = Export::refusing_poison(Protocol::Http, 413);
     // 413 splits the message, and the second half is accepted.
     let message = [trace(1, 1, POISON, 20_000), trace(2, 1, "op", 20_000)].concat();
-    export.backend.seen.refuse_spanless_requests();
     offer(&export.forwarder, &[message.into()]);
     let seen = &export.backend.seen;
     until("half arrives", || {
