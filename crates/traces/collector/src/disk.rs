@@ -3,6 +3,9 @@
 //! Traces give way to newer traces, and not to other programs. While the free space is within a margin above the reserve, the
 //! growth of the store and the queues is counted, and the oldest traces are deleted only to make up for that growth. If other
 //! programs take the margin, nothing is deleted, and spans are refused at the reserve.
+//!
+//! The deletion of a large partition makes up for later growth too. But other programs may take the room that it has made, so
+//! growth in the lower half of the margin is counted without that credit. Otherwise intake could stop before the next deletion.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -52,6 +55,8 @@ struct Growth {
     bytes: i64,
     /// `bytes` after the latest deletion, if that was negative. A queue that drains does not lower `bytes` any further.
     least: i64,
+    /// The growth since the free space fell into the lower half of the margin, less later deletions. It is never negative.
+    urgent: i64,
 }
 
 impl DiskSpace {
@@ -105,12 +110,19 @@ impl DiskSpace {
 
         let (mut growth, total) = (self.growth.lock(), usage.stored + usage.queued);
         let before = growth.usage.replace(total).unwrap_or(total);
-        growth.bytes = (growth.bytes + total as i64 - before as i64).max(growth.least);
+        let grown = total as i64 - before as i64;
+        growth.bytes = (growth.bytes + grown).max(growth.least);
         if left >= wanted_free {
             growth.bytes = growth.bytes.min(0);
         }
-        let without_growth =
-            (usage.stored + margin / GRACE_SHARE).saturating_add_signed(-growth.bytes);
+        let mut owed = growth.bytes;
+        if left < wanted_free - margin / 2 {
+            growth.urgent = (growth.urgent + grown).max(0);
+            owed = owed.max(growth.urgent);
+        } else {
+            growth.urgent = 0;
+        }
+        let without_growth = (usage.stored + margin / GRACE_SHARE).saturating_add_signed(-owed);
         // Little at a time, because it shows only later how much room a deletion has made.
         let least = usage.stored - usage.stored / 8;
         room.max(without_growth).max(least).min(most)
@@ -128,6 +140,7 @@ impl DiskSpace {
         if is_for_space {
             growth.bytes -= bytes as i64;
             growth.least = growth.bytes.min(0);
+            growth.urgent = (growth.urgent - bytes as i64).max(0);
         }
     }
 }

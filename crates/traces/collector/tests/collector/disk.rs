@@ -67,26 +67,28 @@ async fn traces_give_way_to_newer_traces_and_not_to_other_programs() {
     };
     let config = "[store]\nmax_size = \"20 GiB\"\n[data]\nreserve = \"16 MiB\"";
     let collector = start(&disk.data(), config).await;
-    let store = async |first: u128| {
-        let spans = (first..first + 8).map(|id| trace(id, 512 << 10));
+    // A batch takes 2.25 to 3 MiB in the store, and 8 MiB may arrive before anything is deleted.
+    let batch = |number: u128| number * 6 + 1..=number * 6 + 6;
+    let has = |number| batch(number).all(|id| collector.has(id));
+    let store = async |number| {
+        let spans = batch(number).map(|id| trace(id, 512 << 10));
         collector.send(spans.collect()).await;
-        until("they are stored", || {
-            (first..first + 8).all(|id| collector.has(id))
-        })
-        .await;
+        until("they are stored", || has(number)).await;
     };
-    store(1).await;
-    disk.fill(15 * MIB);
+    store(0).await;
+    disk.fill(10 * MIB);
     until("spans are refused", || collector.get("/readyz").0 == 503).await;
-    // Spans are accepted again, but the free space stays within the margin above the reserve.
-    disk.fill(70 * MIB);
+    // The middle of the margin above the reserve, so that logs and journals can grow or shrink without leaving it.
+    let in_margin = 52 * MIB;
+    disk.fill(in_margin);
     until("spans are accepted", || collector.get("/readyz").0 == 200).await;
-    assert!((1..=8).all(|id| collector.has(id)), "no trace has arrived");
+    assert!(has(0), "no trace has arrived");
 
-    for first in [9, 17, 25, 33] {
-        store(first).await;
+    for number in 1..=5 {
+        store(number).await;
+        disk.fill(in_margin);
     }
     until("the oldest trace is gone", || !collector.has(1)).await;
-    assert!((25..=40).all(|id| collector.has(id)), "the newest stay");
+    assert!(has(4) && has(5), "the newest stay");
     collector.collector.stop().await.unwrap();
 }

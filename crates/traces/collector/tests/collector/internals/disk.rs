@@ -43,8 +43,41 @@ fn new_traces_displace_as_much_as_they_take() {
     disk.0.removed(128 * MIB, true);
     assert_eq!(disk.excess(364, 892, 0), 0, "the files are still there");
     assert_eq!(disk.excess(492, 892, 0), 0);
-    assert_eq!(disk.excess(300, 950, 0), 0, "others have taken the room");
-    assert_eq!(disk.excess(270, 1020, 0), 4);
+    assert_eq!(disk.excess(340, 950, 0), 0, "others have taken the room");
+    assert_eq!(disk.excess(330, 1020, 0), 4);
+}
+
+/// A disk whose store has deleted a partition that is larger than the margin. 16,000 MiB are stored, and 620 MiB are left.
+fn after_a_large_deletion() -> Disk {
+    let disk = Disk::new();
+    assert_eq!(disk.excess(384, 16_236, 0), 0);
+    assert_eq!(disk.excess(364, 16_256, 0), 4);
+    disk.0.removed(256 * MIB, true);
+    assert_eq!(disk.excess(620, 16_000, 0), 0);
+    disk
+}
+
+#[test]
+fn the_store_rotates_after_others_have_taken_the_room_of_a_deletion() {
+    let disk = after_a_large_deletion();
+    // Another program keeps 200 MiB. Spans are refused once the store has grown by 164 MiB.
+    let deletes = |grown: u64| disk.excess(420 - grown, 16_000 + grown, 0) > 0;
+    assert!((0..164).any(deletes), "intake stops with a full store");
+}
+
+#[test]
+fn temporary_files_after_a_deletion_displace_no_trace() {
+    let disk = after_a_large_deletion();
+    for stored in (16_000..16_200).step_by(40) {
+        // Traces arrive while the file is in the margin. The file then fills the disk, and is removed.
+        for (left, grown) in [(380, 0), (340, 40), (250, 40), (0, 40), (420, 40)] {
+            assert_eq!(
+                disk.excess(left, stored + grown, 0),
+                0,
+                "{left} MiB are left"
+            );
+        }
+    }
 }
 
 #[test]
