@@ -201,6 +201,8 @@ where
         }
         self.network.unregister(self.config.group);
         self.inbox.close();
+        // A full disk can make the following wait endless, and the peers must not rest meanwhile.
+        self.resting.policy = None;
         while let Some(mut records) = self.syncs.finish().await {
             while records > 0 {
                 records = self.synced(records);

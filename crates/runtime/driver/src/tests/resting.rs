@@ -49,3 +49,17 @@ async fn a_resting_driver_takes_no_turn_and_resumes_as_of_the_end_of_its_rest() 
     pass(Duration::from_millis(20)).await;
     assert_eq!(node.told(), [Output::Alarm]);
 }
+
+/// The policy's node tells the followers to rest for as long as it exists.
+#[tokio::test(start_paused = true)]
+async fn a_stopping_driver_drops_its_policy_before_it_waits_for_the_disk() {
+    let (disk, until) = (Disk::default(), Until::default());
+    let node = Node::start(disk.clone(), config());
+    node.handle.allow_rest(until.clone());
+    node.submit([Command::Add(1)]).await;
+    assert_eq!(Arc::strong_count(&until.0), 2);
+    node.handle.stop();
+    pass(HOUR).await;
+    assert_eq!(disk.in_flight(), [1]);
+    assert_eq!(Arc::strong_count(&until.0), 1);
+}
