@@ -145,3 +145,40 @@ fn plain_models_are_explored_but_not_in_stateright() {
     let refused = args(&["--configuration", "swi", "--stateright"]).run(&protocols);
     assert!(matches!(refused, Err(Failure::Usage(text)) if text.contains("plain model")));
 }
+
+/// All tests share a working directory, so this one runs itself again in a project that has a page of its own.
+#[test]
+fn stateright_page_ignores_the_files_of_a_project() {
+    use std::io::Read;
+    use std::{env, fs, net::TcpStream, path::Path, process::Command, sync::mpsc, thread};
+
+    const OWN: &str = "a file of the project";
+    if !Path::new("ui/app.js").exists() {
+        let project = tempfile::tempdir().unwrap();
+        fs::create_dir(project.path().join("ui")).unwrap();
+        for name in ["index.htm", "app.css", "app.js", "knockout-3.5.0.js"] {
+            fs::write(project.path().join("ui").join(name), OWN).unwrap();
+        }
+        let mut test = Command::new(env::current_exe().unwrap());
+        test.arg("stateright_page_ignores_the_files_of_a_project");
+        let output = test.current_dir(&project).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout);
+        return assert!(said.contains("ok. 1 passed"), "{said}");
+    }
+    let (sender, address) = mpsc::channel();
+    thread::spawn(move || {
+        let (echo, anywhere) = (Explorable::new(echo("one")), ([127, 0, 0, 1], 0).into());
+        let network = quorate_model::actors::ActorNetwork::Unordered;
+        let ready = |address| sender.send(address).unwrap();
+        explore_in_stateright_as("echo", &echo, network, anywhere, ready)
+    });
+    let address = address.recv().unwrap();
+    assert!(Path::new("ui/app.js").exists());
+    for path in ["/", "/app.css", "/app.js", "/knockout-3.5.0.js"] {
+        let (mut stream, mut answer) = (TcpStream::connect(address).unwrap(), String::new());
+        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
+        stream.write_all(request.as_bytes()).unwrap();
+        stream.read_to_string(&mut answer).unwrap();
+        assert!(answer.contains(" 200 ") && !answer.contains(OWN), "{path}");
+    }
+}

@@ -29,6 +29,9 @@ const NO_LIVENESS: &str = "This page neither shows nor searches the liveness pro
 ///
 /// `ready` is called with the address once it accepts connections; with port 0 it is the one that the system chose.
 ///
+/// stateright would serve a file such as `./ui/app.js` in place of its own. If there is one, the process has another working
+/// directory for a moment, before `ready` is called.
+///
 /// # Errors
 ///
 /// If the actor model cannot check the configuration, as with a plain model or lost disks, if the address cannot be bound,

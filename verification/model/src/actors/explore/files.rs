@@ -1,10 +1,15 @@
 //! The files of stateright's page, which only its own server provides.
 //!
 //! That server answers any caller and cannot be stopped. So it gets a model without states, and its port reveals nothing.
+//!
+//! It also prefers files of the same names in `./ui`, which a user's project may have.
 
 use stateright::Model;
+use std::env;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -34,7 +39,33 @@ impl Model for Empty {
     }
 }
 
+/// Leaves the working directory meanwhile, if the server would read a file from there.
 pub(super) fn fetch() -> io::Result<Files> {
+    static DIRECTORY: Mutex<()> = Mutex::new(());
+    let _directory = DIRECTORY.lock().unwrap_or_else(PoisonError::into_inner);
+    if !has_page_file(Path::new(".")) {
+        return fetch_here();
+    }
+    let (working, temporary) = (env::current_dir()?, env::temp_dir());
+    let own = working.join("ui");
+    let mut others = own.ancestors().chain([temporary.as_path()]);
+    let other = others.find(|other| !has_page_file(other));
+    let missing = || io::Error::other("stateright would serve the files in ./ui as its page");
+    env::set_current_dir(other.ok_or_else(missing)?)?;
+    let files = fetch_here();
+    env::set_current_dir(working)?;
+    files
+}
+
+fn has_page_file(directory: &Path) -> bool {
+    let mut names = PATHS.iter().map(|path| match &path[1..] {
+        "" => "index.htm",
+        name => name,
+    });
+    names.any(|name| directory.join("ui").join(name).exists())
+}
+
+fn fetch_here() -> io::Result<Files> {
     let address = start()?;
     let files = PATHS.into_iter();
     files.map(|path| Ok((path, get(address, path)?))).collect()
