@@ -308,10 +308,14 @@ pub(crate) fn retries(span: &Span<'_>) -> Option<u32> {
     Some(count.clamp(0, u32::MAX.into()) as u32)
 }
 
-/// The type and the message of the span's last exception. The span may have handled the earlier ones.
+/// The span may have handled the earlier ones.
+pub(crate) fn last_exception<'a>(span: &Span<'a>) -> Option<quorate_trace::wire::Event<'a>> {
+    span.events().filter(|it| it.name == "exception").last()
+}
+
+/// The type and the message of the span's last exception.
 pub(crate) fn exception<'a>(span: &Span<'a>) -> Option<(Option<&'a str>, Option<&'a str>)> {
-    let exceptions = span.events().filter(|event| event.name == "exception");
-    let event = exceptions.last()?;
+    let event = last_exception(span)?;
     let text = |wanted: &str| {
         let mut attributes = event.attributes.clone();
         attributes.find(|(key, _)| *key == wanted)?.1.as_str()

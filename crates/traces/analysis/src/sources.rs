@@ -8,7 +8,7 @@ use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::iter::successors;
 
-use quorate_trace::wire::{Span, SpanKind};
+use quorate_trace::wire::{Event, Span, SpanKind};
 
 use crate::conventions::{self, Key, Known, RpcStatus};
 use crate::failures::Failures;
@@ -34,7 +34,8 @@ enum Support {
     Refuted,
     /// The same request was made again, as a retry or as a rollback.
     Repeated,
-    /// Other work began and succeeded, as a fallback or as a rollback. Or the parent cancelled it, or got "not found".
+    /// Other work began and succeeded, as a fallback or as a rollback. Or the parent cancelled it, got "not found", or had
+    /// raised its exception before.
     Survived,
     /// The parent may not have reacted to it: it waited for other calls, or failed much later with another message.
     Open,
@@ -147,7 +148,14 @@ fn by_parent(span: &Span<'_>, has_message: bool, child: &Span<'_>) -> Support {
     let delay = times::end(span).saturating_sub(times::end(child));
     // The times of different services are not corrected for clock skew here.
     let is_late = span.service == child.service && !times::is_prompt(delay, times::duration(child));
-    if has_message && is_miss(child) || claims_cancellation(child) && !was_interrupted() {
+    // Such a child may only have reported the exception.
+    let began_after = |raised: Event<'_>| (span.start..child.start).contains(&raised.time);
+    let is_after_exception = || {
+        span.service == child.service && conventions::last_exception(span).is_some_and(began_after)
+    };
+    if has_message && (is_miss(child) || is_after_exception())
+        || claims_cancellation(child) && !was_interrupted()
+    {
         Support::Survived
     } else if has_message && is_late {
         Support::Open

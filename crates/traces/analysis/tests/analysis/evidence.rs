@@ -1,9 +1,10 @@
 //! A span is the cause only if the evidence singles it out. Otherwise the answer has all candidates.
 
+use opentelemetry_proto::tonic::trace::v1::span::Event;
 use quorate_analysis::{Analysis, History, Patterns, analyse, attempt_groups};
 use quorate_trace::wire::SpanKind::{self, Client, Internal, Server};
 
-use crate::kit::{Trace, attributes, views};
+use crate::kit::{Trace, attributes, id, views};
 
 /// A trace with one span per line: `NAME FROM-TO [KEY=VALUE...] [! MESSAGE]`. Two more spaces of indentation make a child.
 /// A name that ends in `@SERVICE` is a server's span, one that ends in `()` is internal, and any other is a call.
@@ -79,6 +80,29 @@ fn a_message_is_followed_through_spans_that_have_none() {
                 charge 10-30 ! payments: card declined
                 release 40-60";
     assert_eq!(candidates(trace), "charge");
+}
+
+#[test]
+fn a_call_that_began_after_the_exception_of_its_parent_comes_after_that() {
+    for (is_report, expected) in [(true, 1), (false, 2)] {
+        let mut trace = written(
+            "order@shop 0-100 ! ValueError: invalid quantity
+               POST 55-99 http.status_code=429 !",
+        );
+        let call = trace.get(2);
+        let time_unix_nano = match is_report {
+            true => call.start_time_unix_nano - 1_000,
+            false => call.end_time_unix_nano,
+        };
+        trace.get(1).events.push(Event {
+            name: "exception".to_owned(),
+            time_unix_nano,
+            ..Event::default()
+        });
+        let batch = trace.batch();
+        let analysis = analyse(&views(&batch), &Patterns::default(), &History::default());
+        assert_eq!(analysis.root_causes[0].span_id, id(expected));
+    }
 }
 
 #[test]
