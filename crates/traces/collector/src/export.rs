@@ -83,6 +83,8 @@ pub(crate) struct State {
     pub(crate) stored_traces: u64,
     /// Traces that never get there.
     pub(crate) lost_traces: u64,
+    /// Spans that the backend has rejected in a partial success.
+    pub(crate) rejected_spans: u64,
     pub(crate) problem: Option<String>,
 }
 
@@ -236,7 +238,8 @@ impl Exports {
             states.push(State {
                 name: FORWARD,
                 stored_traces: figures.stored_traces,
-                lost_traces: figures.expired_traces,
+                lost_traces: figures.expired_traces + figures.refused_traces,
+                rejected_spans: figures.rejected_spans,
                 problem: figures.problem,
             });
         }
@@ -247,6 +250,7 @@ impl Exports {
                 name: ARCHIVE,
                 stored_traces: figures.stored_traces,
                 lost_traces: figures.expired_traces,
+                rejected_spans: 0,
                 problem: figures.problem,
             });
         }

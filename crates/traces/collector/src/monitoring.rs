@@ -142,8 +142,14 @@ fn exports(pipeline: &Pipeline, text: &mut String) -> std::fmt::Result {
     metric(
         "lost_traces_total",
         "counter",
-        "Traces that were not exported, because they had expired while the queue was full",
+        "Traces that were not exported, because the backend refused them, or they expired while the queue was full",
         |state| state.lost_traces,
+    )?;
+    metric(
+        "rejected_spans_total",
+        "counter",
+        "Spans that the backend has rejected in a partial success",
+        |state| state.rejected_spans,
     )
 }
 

@@ -59,7 +59,11 @@ async fn the_store_carries_on_while_a_backend_takes_nothing_and_the_backend_gets
 
     let seen = Arc::new(Mutex::new(BTreeSet::new()));
     let taken = Arc::clone(&seen);
-    let take = move |body: Bytes| async move { taken.lock().unwrap().extend(ids(&body)) };
+    let take = move |body: Bytes| async move {
+        taken.lock().unwrap().extend(ids(&body));
+        // A partial success that rejects one span.
+        [0x0a, 2, 0x08, 1]
+    };
     let router = Router::new().route("/v1/traces", post(take));
     task::spawn_in_test(async move { axum::serve(backend, router).await });
     until("the backend has all", || {
@@ -70,5 +74,7 @@ async fn the_store_carries_on_while_a_backend_takes_nothing_and_the_backend_gets
     until("nothing fails", || collector.get("/readyz").1 == "ready\n").await;
     let lost = "quorate_export_lost_traces_total{export=\"forward\"}";
     assert_eq!(collector.metric(lost), 0);
+    let rejected = "quorate_export_rejected_spans_total{export=\"forward\"}";
+    until("rejections are counted", || collector.metric(rejected) > 0).await;
     collector.collector.stop().await.unwrap();
 }

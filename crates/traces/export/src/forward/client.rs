@@ -226,6 +226,11 @@ fn answer(
         return Err(Failure::of_http(code, headers, &body));
     }
     if protocol == Protocol::Http {
+        // The header alone proves nothing, because some frameworks call every body HTML.
+        if has_type(headers, b"text/html") && body.trim_ascii_start().starts_with(b"<") {
+            let reason = "the endpoint answers with a web page";
+            return Err(Failure::new(Kind::Misconfigured, reason));
+        }
         return Ok(taken(body));
     }
     // A call that fails at once has its status among the headers.
@@ -235,7 +240,7 @@ fn answer(
             Ok(taken(body.slice(GRPC_PREFIX_BYTES.min(body.len())..)))
         }
         Some(status) => Err(Failure::of_status(&status)),
-        None if code == StatusCode::OK && !is_grpc(headers) => {
+        None if code == StatusCode::OK && !has_type(headers, b"application/grpc") => {
             let reason = "the endpoint does not speak gRPC";
             Err(Failure::new(Kind::Misconfigured, reason))
         }
@@ -246,9 +251,9 @@ fn answer(
     }
 }
 
-fn is_grpc(headers: &HeaderMap) -> bool {
+fn has_type(headers: &HeaderMap, wanted: &[u8]) -> bool {
     let content_type = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
-    content_type.is_some_and(|value| value.starts_with(b"application/grpc"))
+    content_type.is_some_and(|value| value.starts_with(wanted))
 }
 
 fn uri(config: &Config, paths: Paths) -> Result<Uri, ForwardError> {
@@ -328,4 +333,19 @@ fn causes(error: &dyn Error) -> String {
         next = cause.source();
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_web_page_is_no_acceptance() {
+        let response = Response::builder().header(CONTENT_TYPE, "text/html; charset=utf-8");
+        let response = response.body(()).unwrap();
+        let to = |body: &'static str| answer(Protocol::Http, &response, None, body.into());
+        let page = to("\n<!doctype html><title>Sign in</title>");
+        assert_eq!(page.map_err(|it| it.kind), Err(Kind::Misconfigured));
+        assert!(to("").is_ok() && to("ok").is_ok());
+    }
 }
