@@ -125,7 +125,7 @@ impl Partial {
             _ => &[],
         };
         // Release 0.9 ignores what follows the result.
-        encode(&(self, Vec::from_iter(tables.iter().map(Table::bounds))))
+        encode(&(self, Vec::from_iter(tables.iter().map(Table::details))))
     }
 
     /// Decodes the result of [`Partial::to_bytes`].
@@ -136,9 +136,9 @@ impl Partial {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, EngineError> {
         let (mut partial, rest): (Partial, _) = decode(bytes)?;
         if let Data::Tables(tables) = &mut partial.data {
-            let bounds: Vec<_> = postcard::from_bytes(rest).unwrap_or_default();
-            for (table, bounds) in tables.iter_mut().zip(bounds) {
-                table.set_bounds(bounds);
+            let details: Vec<_> = postcard::from_bytes(rest).unwrap_or_default();
+            for (table, details) in tables.iter_mut().zip(details) {
+                table.set_details(details);
             }
         }
         Ok(partial)

@@ -119,8 +119,8 @@ impl MetricsCache {
         let entry = state.queries.get_mut(query)?.get_mut(&place);
         let entry = entry.filter(|entry| entry.version == version)?;
         entry.used = now;
-        let (mut table, bounds): (Table, _) = postcard::from_bytes(&entry.table).ok()?;
-        table.set_bounds(bounds);
+        let (mut table, details): (Table, _) = postcard::from_bytes(&entry.table).ok()?;
+        table.set_details(details);
         Some(table)
     }
 
@@ -133,7 +133,7 @@ impl MetricsCache {
         table: &Table,
         now: Instant,
     ) {
-        let encoded = postcard::to_stdvec(&(table, table.bounds())).ok();
+        let encoded = postcard::to_stdvec(&(table, table.details())).ok();
         let Some(table) = encoded.filter(|it| it.len() <= TABLE_BYTES_MAX) else {
             return;
         };

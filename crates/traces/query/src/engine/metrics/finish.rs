@@ -114,12 +114,23 @@ impl Group {
         let counts = counts.filter(|(_, count)| *count > 0.0);
         let total: f64 = counts.clone().map(|(_, count)| count).sum();
         let rank = (quantile * total).ceil().max(1.0).min(total);
+        let bounds = self.detail.bounds.get(interval);
+        let limited = |estimate| bounds.map_or(estimate, |bounds| bounds.limit(estimate));
         let mut below = 0.0;
+        for (lane, cells) in self.detail.negatives.iter().enumerate().rev() {
+            let count = cells.get(interval).copied().unwrap_or(0.0);
+            if count > 0.0 && below + count >= rank {
+                // A negative bucket begins with its greatest magnitude.
+                let before = (rank - below - 1.0).max(0.0);
+                return limited(-bucket_end(lane) * (-before / count).exp2());
+            }
+            below += count;
+        }
+        // Lane 0 includes the negative values.
+        below = 0.0;
         for (lane, count) in counts {
             if below + count >= rank {
-                let estimate = bucket_end(lane) * ((rank - below) / count - 1.0).exp2();
-                let bounds = self.bounds.get(interval);
-                return bounds.map_or(estimate, |bounds| bounds.limit(estimate));
+                return limited(bucket_end(lane) * ((rank - below) / count - 1.0).exp2());
             }
             below += count;
         }
@@ -322,6 +333,50 @@ pub(super) fn limit_exemplars(all: &mut [TimeSeries], most: usize) {
             series
                 .exemplars
                 .retain(|one| priority(at, one) < *first_dropped);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::table::Builder;
+    use super::*;
+    use crate::traceql::Field;
+
+    fn table(values: &[f64]) -> Table {
+        let intervals = Intervals {
+            start_ns: 0,
+            step_ns: 1,
+            count: 1,
+        };
+        let function = Function::Quantiles(Field::Name, vec![0.5]);
+        let mut whole = Builder::new(&function, intervals, 0, 1 << 20);
+        let mut part = whole.part(0, 1);
+        let group = part.group(&[]).unwrap();
+        for value in values {
+            let span = Observation {
+                trace: format!("{:032x}", 1).parse().unwrap(),
+                start_ns: 0,
+                duration_ns: 0,
+                value: *value,
+            };
+            part.add(group, 0, &span, 1.0);
+        }
+        whole.add_table(&part.build(), 0);
+        whole.build()
+    }
+
+    #[test]
+    fn quantiles_of_negative_values_are_within_a_factor_of_two() {
+        let mut values = vec![-1e9];
+        values.extend((-89..10).map(f64::from));
+        let mut merged = table(&values[40..]);
+        merged.merge(table(&values[..40]));
+        let group = merged.groups.values().next().unwrap();
+        for (at, exact) in values.into_iter().enumerate() {
+            let found = group.quantile((at as f64 + 0.5) / 100.0, 0);
+            let is_near = found == exact || (0.5..2.0).contains(&(found / exact));
+            assert!(is_near, "{found} for {exact}");
         }
     }
 }

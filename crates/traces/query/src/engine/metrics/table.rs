@@ -26,15 +26,23 @@ pub(super) struct Group {
     pub(super) lanes: Vec<Vec<f64>>,
     /// The slowest span in each of some equal parts of the time range.
     pub(super) exemplars: Vec<Option<Observation>>,
-    /// For quantiles, the bounds in each interval. Empty if a node of release 0.9 has added to the group. That release
-    /// must be able to decode a table, so these are [encoded apart](Table::bounds).
+    /// Release 0.9 must be able to decode a table, so this is [encoded apart](Table::details).
     #[serde(skip)]
+    pub(super) detail: Detail,
+}
+
+/// The data that refines quantiles. Empty if a node of release 0.9 has added to the group.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Detail {
+    /// The bounds in each interval.
     pub(super) bounds: Vec<Bounds>,
+    /// The negative values of lane 0 again, in the [`bucket`] of their magnitude.
+    pub(super) negatives: Vec<Vec<f64>>,
 }
 
 /// The least and the greatest value, or NaN if there is none.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Bounds(f64, f64);
+pub(super) struct Bounds(f64, f64);
 
 impl Bounds {
     fn include(&mut self, other: Bounds) {
@@ -109,6 +117,18 @@ impl Fold {
         }
     }
 
+    fn merge(self, lanes: &mut Vec<Vec<f64>>, others: Vec<Vec<f64>>) {
+        lanes.resize(lanes.len().max(others.len()), Vec::new());
+        for (lane, more) in lanes.iter_mut().zip(others) {
+            if lane.is_empty() {
+                *lane = more;
+            } else {
+                let cells = lane.iter_mut().zip(more);
+                cells.for_each(|(cell, value)| self.combine(cell, value));
+            }
+        }
+    }
+
     #[inline]
     fn combine(self, cell: &mut f64, value: f64) {
         *cell = match self {
@@ -120,18 +140,18 @@ impl Fold {
 }
 
 impl Table {
-    /// The bounds of each group; empty if no group has any.
-    pub(in crate::engine) fn bounds(&self) -> Vec<&[Bounds]> {
-        let all = self.groups.values().map(|group| &group.bounds[..]);
-        match all.clone().all(<[Bounds]>::is_empty) {
+    /// The detail of each group; empty if no group has any.
+    pub(in crate::engine) fn details(&self) -> Vec<&Detail> {
+        let all = self.groups.values().map(|group| &group.detail);
+        match all.clone().all(|detail| detail.bounds.is_empty()) {
             true => Vec::new(),
             false => all.collect(),
         }
     }
 
-    pub(in crate::engine) fn set_bounds(&mut self, all: Vec<Vec<Bounds>>) {
-        for (group, bounds) in self.groups.values_mut().zip(all) {
-            group.bounds = bounds;
+    pub(in crate::engine) fn set_details(&mut self, all: Vec<Detail>) {
+        for (group, detail) in self.groups.values_mut().zip(all) {
+            group.detail = detail;
         }
     }
 
@@ -147,19 +167,15 @@ impl Table {
 
 impl Group {
     fn merge(&mut self, other: Group, fold: Fold) {
-        let count = self.lanes.len().max(other.lanes.len());
-        self.lanes.resize(count, Vec::new());
-        for (lane, more) in self.lanes.iter_mut().zip(other.lanes) {
-            if lane.is_empty() {
-                *lane = more;
-            } else {
-                let cells = lane.iter_mut().zip(more);
-                cells.for_each(|(cell, value)| fold.combine(cell, value));
-            }
-        }
-        self.bounds.truncate(other.bounds.len());
-        for (own, others) in self.bounds.iter_mut().zip(other.bounds) {
+        fold.merge(&mut self.lanes, other.lanes);
+        let Detail { bounds, negatives } = &mut self.detail;
+        bounds.truncate(other.detail.bounds.len());
+        for (own, others) in bounds.iter_mut().zip(other.detail.bounds) {
             own.include(others);
+        }
+        fold.merge(negatives, other.detail.negatives);
+        if bounds.is_empty() {
+            negatives.clear();
         }
         for (kept, offered) in self.exemplars.iter_mut().zip(other.exemplars) {
             if offered.is_some_and(|offered| offered.is_better_than(kept)) {
@@ -257,8 +273,13 @@ impl Builder {
                     self.update(group, lane, interval, *value);
                 }
             }
-            let bounds = self.groups[group].bounds.iter_mut().skip(first);
-            for (own, more) in bounds.zip(&more.bounds) {
+            for (lane, cells) in more.detail.negatives.iter().enumerate() {
+                for (interval, count) in (first..).zip(cells) {
+                    self.count_negative(group, lane, interval, *count);
+                }
+            }
+            let bounds = self.groups[group].detail.bounds.iter_mut().skip(first);
+            for (own, more) in bounds.zip(&more.detail.bounds) {
                 own.include(*more);
             }
             for (interval, span) in (first..).zip(&more.exemplars) {
@@ -287,7 +308,10 @@ impl Builder {
         self.groups.push(Group {
             lanes: Vec::new(),
             exemplars: vec![None; exemplars],
-            bounds: vec![Bounds(f64::NAN, f64::NAN); bounds],
+            detail: Detail {
+                bounds: vec![Bounds(f64::NAN, f64::NAN); bounds],
+                negatives: Vec::new(),
+            },
         });
         Some(self.groups.len() - 1)
     }
@@ -306,8 +330,11 @@ impl Builder {
             Fold::Count => self.update(group, 0, interval, weight),
             Fold::Histogram => {
                 self.update(group, bucket(span.value), interval, weight);
-                if let Some(bounds) = self.groups[group].bounds.get_mut(interval) {
+                if let Some(bounds) = self.groups[group].detail.bounds.get_mut(interval) {
                     bounds.include(Bounds(span.value, span.value));
+                    if span.value < 0.0 {
+                        self.count_negative(group, bucket(-span.value), interval, weight);
+                    }
                 }
             }
             Fold::Min | Fold::Max => self.update(group, 0, interval, span.value),
@@ -339,13 +366,31 @@ impl Builder {
     }
 
     #[cold]
+    fn count_negative(&mut self, group: usize, lane: usize, interval: usize, count: f64) {
+        let mut lanes = std::mem::take(&mut self.groups[group].detail.negatives);
+        match lanes
+            .get_mut(lane)
+            .and_then(|cells| cells.get_mut(interval))
+        {
+            Some(cell) => *cell += count,
+            None => self.add_lane(&mut lanes, lane, interval, count),
+        }
+        self.groups[group].detail.negatives = lanes;
+    }
+
+    #[cold]
     fn start_lane(&mut self, group: usize, lane: usize, interval: usize, value: f64) {
-        let known = self.groups[group].lanes.len();
+        let mut lanes = std::mem::take(&mut self.groups[group].lanes);
+        self.add_lane(&mut lanes, lane, interval, value);
+        self.groups[group].lanes = lanes;
+    }
+
+    fn add_lane(&mut self, lanes: &mut Vec<Vec<f64>>, lane: usize, interval: usize, value: f64) {
+        let known = lanes.len();
         let count = known.max(lane + 1);
         let bytes =
             (count - known) * size_of::<Vec<f64>>() + self.intervals.count * size_of::<f64>();
         if self.reserve(bytes).is_some() {
-            let lanes = &mut self.groups[group].lanes;
             lanes.resize(count, Vec::new());
             lanes[lane] = vec![self.fold.empty(); self.intervals.count];
             lanes[lane][interval] = value;
