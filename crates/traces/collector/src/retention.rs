@@ -21,7 +21,7 @@ use crate::disk::Usage;
 use crate::pipeline::Pipeline;
 use crate::server::save_history;
 use crate::telemetry::unix_nanos;
-use crate::{disk, disk_health};
+use crate::{calls, disk, disk_health};
 
 /// How often it is looked for what has to go.
 const RETENTION: Duration = Duration::from_secs(1);
@@ -37,11 +37,13 @@ pub(crate) async fn retain(pipeline: Arc<Pipeline>, history: PathBuf) {
     disk::compare(&pipeline.config);
     let period = UPKEEP.min(pipeline.config.store.max_age / 8);
     let mut saved = Instant::now();
+    let mut graph_saves = calls::Schedule::default();
     loop {
         let is_due = saved.elapsed() >= period;
         if is_due {
             saved = Instant::now();
         }
+        let saves_graph = graph_saves.take_turn(&pipeline.service_graph) || is_due;
         let (own, history) = (Arc::clone(&pipeline), history.clone());
         let work = task::spawn_blocking(move || {
             let cluster = own.cluster.get();
@@ -57,6 +59,9 @@ pub(crate) async fn retain(pipeline: Arc<Pipeline>, history: PathBuf) {
                 expire_statistics(&own);
                 save_history(&own, &history);
                 delete_released(&own);
+            }
+            if saves_graph {
+                calls::save_running(&own);
             }
         });
         work.finish().await;

@@ -379,6 +379,7 @@ impl Collector {
             wait_for_other_users(&pipeline);
             retention::expire_statistics(&pipeline);
             save_history(&pipeline, &history);
+            calls::save_stopped(&pipeline);
             pipeline
                 .assembly
                 .all()
@@ -560,7 +561,7 @@ fn read_history(path: &Path) -> History {
     })
 }
 
-/// Saves the latency history and the service graph.
+/// Saves the latency history.
 pub(crate) fn save_history(pipeline: &Pipeline, path: &Path) {
     let history = Arc::clone(&pipeline.history.read());
     let written = serde_json::to_vec(&*history)
@@ -569,7 +570,6 @@ pub(crate) fn save_history(pipeline: &Pipeline, path: &Path) {
     if let Err(error) = written {
         tracing::warn!(path = %path.display(), %error, "cannot save the latency history");
     }
-    calls::save(&pipeline.service_graph, &pipeline.config.data.dir);
 }
 
 /// Answers on the ports for spans until `stopped` is true.

@@ -1,6 +1,6 @@
 //! The difference that late spans make to the calls of a trace.
 //!
-//! A call is counted as its spans describe it at the time. A client span without children is a call to the address that it
+//! A call is counted as its spans describe it at the time. A client span without a callee is a call to the address that it
 //! names, until the span of the callee arrives. The calls before and after an amendment are therefore compared.
 
 use ahash::AHashMap;

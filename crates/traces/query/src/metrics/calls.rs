@@ -60,9 +60,9 @@ impl Outcome {
 /// All calls of a trace.
 pub(super) fn calls<'a>(spans: &[Span<'a>], index: &SpanIndex) -> Vec<Call<'a>> {
     let counted = || (0..).zip(spans).filter(|(at, _)| index.contains(*at));
-    // Most traces need no allocation for these flags.
+    // A span has passed its call on if a callee or a nested client is below it. Most traces need no allocation for these flags.
     let (mut few, mut many) = ([false; 64], Vec::new());
-    let has_children = few.get_mut(..spans.len()).unwrap_or_else(|| {
+    let is_passed_on = few.get_mut(..spans.len()).unwrap_or_else(|| {
         many.resize(spans.len(), false);
         &mut many
     });
@@ -70,9 +70,12 @@ pub(super) fn calls<'a>(spans: &[Span<'a>], index: &SpanIndex) -> Vec<Call<'a>> 
     let mut calls = Vec::new();
     for (at, span) in counted() {
         if let Parent::At(parent) = index.parent(spans, at) {
-            has_children[parent as usize] = true;
             let caller = &spans[parent as usize];
-            if !is_same_service(caller, span) {
+            let is_call = !is_same_service(caller, span);
+            if is_call || !is_internal(span) {
+                mark_through_internal(spans, index, parent, is_passed_on);
+            }
+            if is_call {
                 calls.push(call(caller, span));
                 continue;
             }
@@ -82,7 +85,7 @@ pub(super) fn calls<'a>(spans: &[Span<'a>], index: &SpanIndex) -> Vec<Call<'a>> 
         }
     }
     let clients = counted().filter(|(_, span)| is_client(span));
-    for (at, span) in clients.filter(|(at, _)| !has_children[*at as usize]) {
+    for (at, span) in clients.filter(|(at, _)| !is_passed_on[*at as usize]) {
         let known = Known::of(span);
         match known.text(Key::MessagingOperation).unwrap_or_default() {
             // Current conventions give the kind "client" to these operations of a consumer.
@@ -101,6 +104,17 @@ pub(super) fn calls<'a>(spans: &[Span<'a>], index: &SpanIndex) -> Vec<Call<'a>> 
         add_deliveries(spans, index, &receivers, &mut calls);
     }
     calls
+}
+
+/// Marks a span and its ancestors, up to the first one that is not internal.
+fn mark_through_internal(spans: &[Span<'_>], index: &SpanIndex, mut at: u32, marks: &mut [bool]) {
+    // Stopping at a marked span also ends a cycle of parents.
+    while !std::mem::replace(&mut marks[at as usize], true)
+        && is_internal(&spans[at as usize])
+        && let Parent::At(parent) = index.parent(spans, at)
+    {
+        at = parent;
+    }
 }
 
 /// Adds a call for each message that a consumer received without becoming the child of its producer.
@@ -156,6 +170,10 @@ fn add_deliveries<'a>(
 fn is_same_service(one: &Span<'_>, other: &Span<'_>) -> bool {
     one.service == other.service
         && is_same_namespace(one.service_namespace(), other.service_namespace())
+}
+
+fn is_internal(span: &Span<'_>) -> bool {
+    matches!(span.kind, SpanKind::Internal | SpanKind::Unspecified)
 }
 
 fn is_client(span: &Span<'_>) -> bool {

@@ -16,6 +16,14 @@ use super::{Count, GraphEdge, GraphNode, Label, Link, OTHER, ServiceGraphReport,
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SavedServiceGraph {
     pub(super) edges: Vec<SavedEdge>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) loss: Option<Loss>,
+}
+
+/// Records that calls may be missing. It expires with the traces that had them.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Loss {
+    pub(super) noticed: LastUse,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -91,8 +99,19 @@ struct Named<'n> {
 }
 
 impl SavedServiceGraph {
+    /// Marks the snapshot as one that may lack calls.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_loss(mut self) -> Self {
+        self.loss = Some(Loss::default());
+        self
+    }
+
     /// Adds the calls that another collector has counted. The order in which snapshots are merged does not matter.
     pub fn merge(&mut self, other: SavedServiceGraph) {
+        let losses = self.loss.into_iter().chain(other.loss);
+        let latest = losses.map(|loss| loss.noticed).reduce(LastUse::later);
+        self.loss = latest.map(|noticed| Loss { noticed });
         let mut edges = BTreeMap::new();
         for edge in self.edges.drain(..).chain(other.edges) {
             let entry = edges.entry((edge.caller, edge.callee));
@@ -116,7 +135,7 @@ impl SavedServiceGraph {
         self.reported().report()
     }
 
-    /// The answer of `/api/quorate/service-graph`: the [report](Self::report), and `warnings` if a limit was reached.
+    /// The answer of `/api/quorate/service-graph`: the [report](Self::report), and `warnings` if a limit was reached or calls may be lost.
     /// A node with a namespace or a qualified name also has `namespace` or its plain `name`.
     pub fn to_json(&self) -> serde_json::Value {
         let named = self.reported();
@@ -135,11 +154,19 @@ impl SavedServiceGraph {
                 .or((caller == OTHER).then_some(callee))
         });
         let limited = BTreeSet::from_iter(limited.map(String::as_str));
+        let mut warnings = Vec::new();
+        if self.loss.is_some() {
+            json["complete"] = json!(false);
+            warnings.push("The counts may be too low, because a collector started without its latest ones, for example after a crash.".to_owned());
+        }
         if !limited.is_empty() {
-            json["warnings"] = json!([format!(
+            warnings.push(format!(
                 "Some calls of {} are counted under {OTHER}, because there are too many distinct peers or their names are too long.",
                 listed(&limited)
-            )]);
+            ));
+        }
+        if !warnings.is_empty() {
+            json["warnings"] = json!(warnings);
         }
         json
     }

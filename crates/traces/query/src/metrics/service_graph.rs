@@ -3,7 +3,7 @@
 //! | a call is | edge |
 //! |---|---|
 //! | a span whose parent is in another service | from the parent's service |
-//! | a client or producer span without children | to the service, database, queue or host that its attributes name |
+//! | a client or producer span with at most internal spans below it | to the service, database, queue or host that its attributes name |
 //! | a link of a consumer span, or a consumer span without parent and links | from the queue that the span names |
 //! | a link of a consumer span that names no queue | from the producer's service, if this collector seals the two spans within about 8000 messages of each other |
 //!
@@ -24,14 +24,14 @@ use super::calls::{Call, Caller, Outcome, calls};
 use super::counts::{Counts, HOUR_NS};
 use super::links::Links;
 use super::node::Node;
-use super::saved::{SavedEdge, SavedServiceGraph};
+use super::saved::{Loss, SavedEdge, SavedServiceGraph};
 
 /// Calls between services, with errors and durations.
 ///
 /// A call is one of these:
 ///
 /// - a span whose parent is a span of another service;
-/// - a client or producer span without children, whose attributes name what it calls (a database, for example);
+/// - a client or producer span with at most internal spans below it, whose attributes name what it calls (a database, for example);
 /// - a message that a consumer span links to. It comes from the queue that the span names, or else from the producer's
 ///   service.
 ///
@@ -53,6 +53,10 @@ struct State {
     links: Links,
     /// Calls that the counters keep although they were withdrawn. As many late calls stay out of the counters.
     surplus: f64,
+    loss: Option<Loss>,
+    /// Whether no other graph is added to this one.
+    is_alone: bool,
+    changes: u64,
 }
 
 struct Edge {
@@ -178,6 +182,18 @@ impl ServiceGraph {
         self.state.lock().edges.len()
     }
 
+    /// Declares that no other collector has counted the earlier spans of an amendment.
+    #[doc(hidden)]
+    pub fn set_alone(&self) {
+        self.state.lock().is_alone = true;
+    }
+
+    /// A number that grows whenever a count changes.
+    #[doc(hidden)]
+    pub fn changes(&self) -> u64 {
+        self.state.lock().changes
+    }
+
     /// Counts the calls among the spans of one trace; `now_ns`, since 1970, says in which hour.
     pub fn observe(&self, spans: &[Span<'_>], now_ns: u64) {
         self.observe_indexed(spans, &SpanIndex::new(spans), now_ns);
@@ -221,6 +237,7 @@ impl ServiceGraph {
     /// Restores the counts of an earlier process. Call this before any trace is observed.
     pub fn restore(&self, saved: SavedServiceGraph) {
         let mut state = self.state.lock();
+        state.loss = saved.loss.or(state.loss);
         for saved in saved.edges {
             let edge = state.edge(&saved.caller, &saved.callee);
             edge.used = match edge.uncounted {
@@ -236,6 +253,7 @@ impl ServiceGraph {
     pub fn expire(&self, now_ns: u64, max_age: Duration) {
         let state = &mut *self.state.lock();
         state.links.expire(now_ns, max_age);
+        (state.loss).take_if(|loss| !loss.noticed.survives(now_ns, max_age));
         let edges = &mut state.edges;
         edges.retain_mut(|edge| edge.used.survives(now_ns, max_age) && !edge.is_empty());
         if edges.len() < state.positions.len() {
@@ -280,6 +298,7 @@ impl ServiceGraph {
         });
         SavedServiceGraph {
             edges: edges.collect(),
+            loss: state.loss,
         }
     }
 }
@@ -337,6 +356,10 @@ impl State {
         let Caller::Known(caller) = &before.caller else {
             return;
         };
+        if self.is_lost(caller, &before.callee) {
+            now.into_iter().for_each(|now| self.count_call(now, hour));
+            return;
+        }
         let edge = self.edge(caller, &before.callee);
         if edge.fresh.try_withdraw(before.outcome, hour) {
             now.into_iter().for_each(|now| self.count_call(now, hour));
@@ -354,8 +377,25 @@ impl State {
         }
     }
 
+    /// Whether a crash has left no call between these nodes. A withdrawal would then cancel a later call.
+    fn is_lost(&self, caller: &Node<'_>, callee: &Node<'_>) -> bool {
+        let other = Node::other();
+        let has_calls = |(caller, callee)| {
+            let found = self.find(caller, callee);
+            found.is_some_and(|at| self.edges[at].total().calls.rounded() > 0)
+        };
+        let places = [
+            (caller, callee),
+            (caller, &other),
+            (&other, callee),
+            (&other, &other),
+        ];
+        self.is_alone && self.loss.is_some() && !places.into_iter().any(has_calls)
+    }
+
     /// The edge that counts calls from `caller` to `callee`.
     fn edge(&mut self, caller: &Node<'_>, callee: &Node<'_>) -> &mut Edge {
+        self.changes += 1;
         let found = self.find(caller, callee);
         let at = found.unwrap_or_else(|| self.admit(caller, callee));
         &mut self.edges[at]

@@ -177,3 +177,15 @@ fn percentiles_lie_within_the_durations_after_a_restart_too() {
     let edge = &sum(&[&graph_of(&[&[slow]])]).report().edges[0];
     assert_eq!([edge.p50_ms, edge.p95_ms, edge.p99_ms], [135.0; 3]);
 }
+
+#[test]
+fn internal_children_do_not_hide_a_call_and_nested_clients_are_one_call() {
+    let host = json!({"server.address": "10.1.2.3"});
+    let mut spans = vec![by_address()];
+    for (id, kind, attributes) in [(2, 1, json!({})), (3, 0, json!({})), (4, 3, host)] {
+        spans.push(span("web", (1, id), kind, attributes, child_of(id - 1)));
+        assert_eq!(edges(&graph_of(&[&spans])), ["web -> 10.1.2.3: 1"]);
+    }
+    spans[3] = span("cart", (1, 4), 2, json!({}), child_of(3));
+    assert_eq!(edges(&graph_of(&[&spans])), ["web -> cart: 1"]);
+}
