@@ -32,7 +32,7 @@ const GENERIC: [&str; 9] = [
 enum Support {
     /// A sibling's failure cancelled it, a retry succeeded, or the parent continued after the answer "not found".
     Refuted,
-    /// The same request was made again, as a retry or as a rollback.
+    /// The parent repeated the request of this child, as a retry or as a rollback.
     Repeated,
     /// Other work began and succeeded, as a fallback or as a rollback. Or the parent cancelled it, got "not found", or had
     /// raised its exception before.

@@ -27,7 +27,7 @@ const RUNTIME_STOPS: &str = "the runtime is shutting down";
 /// A request that the backend postpones so often is treated like a refused one, because one of its traces may be the reason.
 const ATTEMPTS: u32 = 8;
 
-/// The same while the backend accepts other requests, for a single trace or a piece of such a request.
+/// Replaces `ATTEMPTS` for a single trace or a piece of a failed request, while the backend accepts other requests.
 const ATTEMPTS_AMONG_SUCCESSES: u32 = 2;
 
 /// Between looks at a write to the queue.

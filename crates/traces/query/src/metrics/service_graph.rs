@@ -66,7 +66,7 @@ struct Edge {
     scraped: Option<Counts>,
     /// The growth of the counters since then.
     fresh: Counts,
-    /// What only the reports have: the counts of earlier processes, and changes to scraped calls.
+    /// Counts that the query APIs show and `/metrics` does not: those of earlier processes, and changes to scraped calls.
     uncounted: Option<Counts>,
     used: LastUse,
 }

@@ -2,7 +2,7 @@
 //!
 //! That server answers any caller and cannot be stopped. So it gets a model without states, and its port reveals nothing.
 //!
-//! It also prefers files of the same names in `./ui`, which a user's project may have.
+//! If the user's project has a file such as `./ui/app.js`, that server would send it instead of its built-in one.
 
 use stateright::Model;
 use std::env;

@@ -14,7 +14,7 @@ pub enum Terms<'a> {
     /// An overloaded leader may refuse the command. A long one is also refused if a shortage begins while it waits, so that its
     /// caller checks for room again.
     Ordinary,
-    /// The command is refused for neither reason. Use it for renewals, timers and commands that free space. A short one may also
+    /// The command is refused for neither reason. Use it for renewals, timers and a server's own commands. A short one may also
     /// exceed the limit on pending requests by an eighth, which it shares with queries.
     Essential,
     /// An overloaded leader may refuse the command. A long one is also refused if this check for room fails after a wait.
