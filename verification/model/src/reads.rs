@@ -43,7 +43,8 @@ impl BitOr for Reads {
 }
 
 thread_local! {
-    /// The parts that this thread has read in the current call of [`track`]; `None` if it has never called that.
+    /// The parts that this thread has read in the current call of [`track`]; `None` if it has never called that,
+    /// or evaluated a property.
     static NOTED: Cell<Option<Reads>> = const { Cell::new(None) };
 }
 
@@ -66,24 +67,15 @@ pub(crate) fn note(part: Reads) {
 /// Calls `function`, and returns its result with at least the parts that it has read. Calls can be nested.
 #[inline]
 pub fn track<R>(function: impl FnOnce() -> R) -> (R, Reads) {
-    let (result, reads, is_complete) = track_this_thread(function);
-    (result, if is_complete { reads } else { Reads::ALL })
-}
-
-/// Like [`track`], with only the parts that were read on this thread. The flag is false if another thread has read any state
-/// meanwhile, which may belong to an unrelated check.
-#[inline]
-pub fn track_this_thread<R>(function: impl FnOnce() -> R) -> (R, Reads, bool) {
     let outer = NOTED.replace(Some(Reads::NONE)).unwrap_or(Reads::NONE);
     let make_even = |count: u64| (count & 1 == 1).then_some(count + 1);
     let before = UNTRACKED.fetch_update(Ordering::Relaxed, Ordering::Relaxed, make_even);
     let before = before.map_or_else(|even| even, |odd| odd + 1);
     let result = function();
     let is_tracked = UNTRACKED.load(Ordering::Relaxed) == before;
-    let reads = NOTED.get().unwrap_or(Reads::ALL);
-    let at_most = if is_tracked { reads } else { Reads::ALL };
-    NOTED.with(|cell| cell.set(Some(outer | at_most)));
-    (result, reads, is_tracked)
+    let reads = NOTED.get().filter(|_| is_tracked).unwrap_or(Reads::ALL);
+    NOTED.with(|cell| cell.set(Some(outer | reads)));
+    (result, reads)
 }
 
 /// [`track`] for a search, which asks only whether `function` may have read the network.
@@ -147,6 +139,8 @@ pub(crate) fn note_pairings(bits: u8) {
 /// Calls `function`, and returns its result with the pairings that it has noted. Calls cannot be nested.
 #[inline]
 pub(crate) fn track_pairings<R>(function: impl FnOnce() -> R) -> (R, u8) {
+    // A thread that evaluates properties has states of its own, so its reads are not those of another thread's function.
+    NOTED.with(|cell| cell.set(cell.get().or(Some(Reads::NONE))));
     PAIRINGS.with(|cell| cell.set(0));
     let result = function();
     (result, PAIRINGS.with(Cell::get))

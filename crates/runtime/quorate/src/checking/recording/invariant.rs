@@ -7,7 +7,7 @@
 use super::judgement::{Finding, Unjudged, Verdict, Violation};
 use super::run::Run;
 use quorate_driver::DrivenMachine;
-use quorate_model::reads::{Reads, track_history, track_this_thread};
+use quorate_model::reads::{Reads, track, track_history};
 use quorate_model::{Expectation, Property, Protocol, Scenario, Seen, State, panic_text};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -46,8 +46,6 @@ pub(super) struct Invariant<M: DrivenMachine> {
     spent: u64,
     /// The parts that the latest evaluation has read.
     reads: Reads,
-    /// Whether it may have read further parts on another thread.
-    may_read_more: bool,
     /// The parts that any evaluation has read.
     all_reads: Reads,
     reads_order: bool,
@@ -84,7 +82,6 @@ impl<M: DrivenMachine> Invariant<M> {
             effort,
             spent: 0,
             reads: Reads::ALL,
-            may_read_more: false,
             all_reads: Reads::NONE,
             reads_order: false,
             changed: Reads::ALL,
@@ -119,7 +116,7 @@ impl<M: DrivenMachine> Invariant<M> {
     fn is_due(&self, run: &Run<'_, M>) -> bool {
         // A function that seems to read nothing must have another source.
         let is_affected = self.reads.overlaps(self.changed) || self.reads == Reads::NONE;
-        self.end.is_none() && (is_affected || self.may_read_more) && run.is_between_steps()
+        self.end.is_none() && is_affected && run.is_between_steps()
     }
 
     /// A test of linearizability compares each output with all requests.
@@ -177,20 +174,16 @@ impl<M: DrivenMachine> Invariant<M> {
                 self.property.is_true(state, scenario)
             }))
         };
-        // A test program has other checks on other threads. Their reads count only for a property that has none of its own, and
-        // only if they accompany each of its calls.
-        let mut tracked = track_this_thread(&mut call);
+        // A read on another thread counts as a read of everything. It may belong to another check of the test program, unless it
+        // accompanies every call.
+        let mut tracked = track(&mut call);
         for _ in 0..CALLS_MAX {
-            if let (_, Reads::NONE, false) = tracked {
-                tracked = track_this_thread(&mut call);
+            if tracked.1 == Reads::ALL {
+                tracked = track(&mut call);
             }
         }
-        let (result, reads, is_complete) = tracked;
-        self.reads = match reads {
-            Reads::NONE if !is_complete => Reads::ALL,
-            reads => reads,
-        };
-        self.may_read_more = !is_complete;
+        let (result, reads) = tracked;
+        self.reads = reads;
         result.map_err(|payload| panic_text(&*payload).to_string())
     }
 

@@ -6,6 +6,7 @@ use self::cluster::{Bug, Cluster, GROUP, Message, Output, READ, Register};
 use super::*;
 use quorate_machine::{Event, NodeId};
 use quorate_model::{Seen, State};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 type Registers = Scenario<Register>;
 
@@ -180,19 +181,25 @@ fn a_long_history_is_evaluated_at_intervals_and_the_exact_step_is_found() {
     assert!(judgement.violated().eq([KEPT]));
 }
 
-/// The thread stands for another check of the same test program, which reads its own states all the time.
 #[test]
-fn a_check_on_another_thread_does_not_change_the_verdict() {
-    fn count_elsewhere(state: &State<Registers>) -> usize {
-        std::thread::scope(|it| it.spawn(|| state.nodes().count()).join().unwrap())
+fn a_property_is_not_judged_if_it_reads_on_another_thread_in_every_call() {
+    fn messages_elsewhere(state: &State<Registers>) -> usize {
+        std::thread::scope(|it| it.spawn(|| state.network().len()).join().unwrap())
     }
+    let calls = AtomicUsize::new(0);
     let scenario = bare(Bug::None)
-        .always("here", |state| {
-            state.nodes().count() == count_elsewhere(state)
+        .always("elsewhere", |state| {
+            state.nodes().count() == 2 && messages_elsewhere(state) == 0
         })
-        .always("elsewhere", |state| count_elsewhere(state) == 2);
+        // This thread stands for another check of the same test program.
+        .always("disturbed", move |state| {
+            if calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(3) {
+                messages_elsewhere(state);
+            }
+            state.nodes().count() == 2
+        });
     let judgement = judge(&writes(Bug::None, 2), scenario);
-    assert_says(&judgement, &["holds: here", "not judged: elsewhere"]);
+    assert_says(&judgement, &["not judged: elsewhere", "holds: disturbed"]);
 }
 
 #[test]
