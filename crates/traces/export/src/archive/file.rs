@@ -48,6 +48,7 @@ pub(crate) struct OpenFile {
     /// The memory of the rows of all parts.
     buffered_bytes: u64,
     first_trace: Option<TraceId>,
+    lacks_traces: bool,
     sealed_at_ms: u64,
     /// The batch of each record in it, in order.
     pub(crate) batches: Vec<u64>,
@@ -99,6 +100,8 @@ pub(crate) struct Finished {
     /// The CRC-32 of the bytes that were written.
     pub(crate) checksum: u32,
     pub(crate) spans: u64,
+    /// Whether traces of its batches have expired, which an earlier upload may have had.
+    pub(crate) lacks_traces: bool,
 }
 
 impl OpenFile {
@@ -111,6 +114,7 @@ impl OpenFile {
             by_service: HashMap::new(),
             buffered_bytes: 0,
             first_trace: None,
+            lacks_traces: false,
             sealed_at_ms,
             batches: Vec::new(),
             queue_bytes: 0,
@@ -177,6 +181,7 @@ impl OpenFile {
     pub(crate) fn push_empty(&mut self, batch: u64, trace: TraceId) {
         self.batches.push(batch);
         self.first_trace.get_or_insert(trace);
+        self.lacks_traces = true;
     }
 
     /// The first batch in it.
@@ -219,6 +224,7 @@ impl OpenFile {
                 path: self.naming.path(self.sealed_at_ms, &part.service, &stem),
                 spool: part.spool,
                 spans: part.spans,
+                lacks_traces: self.lacks_traces,
             });
         }
         Ok((finished, self.batches))

@@ -71,6 +71,8 @@ impl Reader {
 }
 
 /// Puts the file at `location`, where it appears when it is whole. `failures` attempts were made before.
+///
+/// A file that is made again after some of its traces have expired does not replace the longer one.
 pub(super) async fn upload(
     store: &dyn ObjectStore,
     location: &Path,
@@ -78,6 +80,13 @@ pub(super) async fn upload(
     failures: u32,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(), Failure> {
+    if finished.lacks_traces {
+        match stored_bytes(store, location).await {
+            Ok(Some(there)) if there > finished.bytes => return Ok(()),
+            Ok(_) | Err(Error::NotFound { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
     let mut file = Reader::open(finished).await?;
     if finished.bytes <= PART_BYTES {
         let whole = file.next_part().await?;
@@ -136,15 +145,20 @@ async fn abort(upload: &mut dyn MultipartUpload, location: &Path) {
     tracing::warn!(%location, problem, "cannot abort a multipart upload; its parts stay in the object store");
 }
 
-/// Asks whether the file is there: a store that says so and has not is not to be trusted with the only copy. Credentials that
-/// may only write are not allowed to ask.
+/// The length of an object; `None` if the credentials may only write, and so are not allowed to ask.
+async fn stored_bytes(store: &dyn ObjectStore, location: &Path) -> Result<Option<u64>, Error> {
+    match store.head(location).await {
+        Ok(there) => Ok(Some(there.size)),
+        Err(Error::PermissionDenied { .. } | Error::Unauthenticated { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Asks whether the file is there: a store that says so and has not is not to be trusted with the only copy.
 async fn check(store: &dyn ObjectStore, location: &Path, bytes: u64) -> Result<(), Failure> {
-    let there = match store.head(location).await {
-        Ok(there) => there.size,
-        Err(Error::PermissionDenied { .. } | Error::Unauthenticated { .. }) => return Ok(()),
-        Err(error) => return Err(error.into()),
-    };
-    if there != bytes {
+    if let Some(there) = stored_bytes(store, location).await?
+        && there != bytes
+    {
         let problem = format!("the uploaded object has {there} bytes, expected {bytes}");
         return Err(Failure::Io(std::io::Error::other(problem)));
     }

@@ -1,9 +1,15 @@
 //! Each span is in one file, once, whatever happens.
 
+use std::error::Error;
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
-use quorate_export::archive::Config;
+use bytes::Bytes;
+use quorate_export::archive::{Archive, Config, Layout};
+use quorate_export::{Reference, Source};
+use quorate_trace::TraceId;
+use tokio::runtime::Handle;
 
 use crate::archive::support::{
     Place, config, hasty, offer, spans_of, trace, until, until_archived,
@@ -81,6 +87,40 @@ async fn what_was_put_before_a_crash_is_put_again_under_the_same_name() {
     let archive = place.open(hasty());
     until_archived(&archive).await;
     assert_eq!(place.spans(), spans_of(1..=offered));
+}
+
+/// A store whose traces have expired, except those up to this id.
+struct UpTo(u128);
+
+impl Source for UpTo {
+    fn spans(&self, id: TraceId, _: u32) -> Result<Option<Bytes>, Box<dyn Error + Send + Sync>> {
+        let id = u128::from_str_radix(&id.to_string(), 16)?;
+        Ok((id <= self.0).then(|| trace(id).spans))
+    }
+}
+
+/// Each queue has the same references, as after a crash that follows the upload.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_is_made_again_does_not_lose_the_traces_that_have_expired_since() {
+    let place = Place::new();
+    let url = format!("file://{}", place.files().display());
+    let references = [1, 2, 3_u128].map(|id| {
+        let reference = Reference {
+            trace: TraceId::new(id.to_be_bytes()).unwrap(),
+            revision: 1,
+            bytes: 100,
+        };
+        (trace(id), reference)
+    });
+    for (kept, archived) in [(2, 2), (3, 3), (1, 3)] {
+        let (dir, source) = (place.queue().join(kept.to_string()), Arc::new(UpTo(kept)));
+        let runtime = Handle::current();
+        let archive = Archive::open_as(Layout::Single, &dir, &url, config(), source, &runtime);
+        let archive = archive.unwrap();
+        archive.refer(&references).unwrap().wait().unwrap();
+        archive.flush().await;
+        assert_eq!(place.spans(), spans_of(1..=archived));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
