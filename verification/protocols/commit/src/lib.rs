@@ -46,7 +46,7 @@ pub use limits::{Begun, Limits};
 pub use playground::{playground, small};
 pub use scopes::scope;
 
-use limits::bounds;
+use limits::{RETURNS, bounds};
 use quorate_commit::{
     Command, Commit, Config, Decision, Durable, Message, Mode, Output, Phase, Record, RequestId,
     Timer, TxnId, Vote, invariants,
@@ -365,11 +365,7 @@ impl Protocol for CommitModel {
         });
         let mut nodes = self.nodes.iter().zip(state.nodes());
         let misplaced = nodes.find_map(|(id, node)| match node.up() {
-            Some(_) => self
-                .limits
-                .away
-                .contains(&id.0)
-                .then_some("permanently crashed nodes"),
+            Some(_) => self.limits.away.contains(&id.0).then_some(RETURNS),
             None => self
                 .limits
                 .steady

@@ -57,6 +57,9 @@ pub enum Begun {
     Proposed,
 }
 
+/// The name of the bound that keeps the nodes of [`Limits::away`] down.
+pub(super) const RETURNS: &str = "restarts of permanently crashed nodes";
+
 /// Converts the limits to the bounds that the checker enforces and reports.
 pub(super) fn bounds(limits: &Limits) -> Bounds {
     let mut own = vec![
@@ -77,6 +80,7 @@ pub(super) fn bounds(limits: &Limits) -> Bounds {
     own.push(("lost disks", limits.lost_disks.into()));
     if !limits.away.is_empty() {
         own.push(("permanently crashed nodes", limits.away.len() as u64));
+        own.push((RETURNS, 0));
     }
     if !limits.steady.is_empty() {
         own.push(("nodes that never crash", limits.steady.len() as u64));

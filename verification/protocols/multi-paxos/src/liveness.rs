@@ -57,7 +57,11 @@ impl Progress for LiveLimits {
         config.pre_vote = self.pre_vote;
     }
 
-    fn liveness(&self, liveness: Liveness<Model<Self>>) -> Liveness<Model<Self>> {
+    fn liveness(&self, mut liveness: Liveness<Model<Self>>) -> Liveness<Model<Self>> {
+        if self.shared.crashes > 0 && !self.pre_vote {
+            // A candidate can use up its ballots while a member is down. A leader must be elected even then.
+            liveness = liveness.assume_held_back(Pattern::timers_of("Election"));
+        }
         liveness.eventually_always(
             EXECUTED,
             |state: &State<Model<Self>>, model: &Model<Self>| {

@@ -164,7 +164,9 @@ impl Progress for Limits {
                 .lossy(Pattern::deliveries_of("HandOver"))
                 .fair(Pattern::timers_of("HandOver"), Fairness::Strong);
         }
-        if self.leases || !self.change.is_empty() {
+        // While a node is down and keeps its term, a candidate whose log is behind can raise its own without limit.
+        let terms_diverge = self.crashes > 0 && self.commands > 0 && !self.pre_vote;
+        if self.leases || !self.change.is_empty() || terms_diverge {
             // Let the checker continue an execution beyond the bounds, and accept it if a fair continuation makes
             // progress. Some executions reach a bound first: each repeated membership change or election lengthens the
             // log, and each lease renewal uses a higher request number.
