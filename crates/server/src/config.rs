@@ -313,7 +313,7 @@ impl FromStr for Config {
 }
 
 fn parse(text: &str) -> Result<Config, String> {
-    let file: File = toml::from_str(text).map_err(|error| error.to_string())?;
+    let file: File = quorate_access::parse_secret_toml(text)?;
     file.check()
 }
 

@@ -20,6 +20,7 @@ mod policy;
 mod revocation;
 mod right;
 mod rules;
+mod secret_toml;
 
 pub use access::Access;
 pub use caller::{Caller, Denied};
@@ -27,3 +28,4 @@ pub use identity::CertificateNames;
 pub use policy::{Policy, Rule};
 pub use right::Right;
 pub use rules::RulesError;
+pub use secret_toml::parse_secret_toml;

@@ -1,5 +1,6 @@
 //! The rules file: parsing, validation, and finding a client in it.
 
+use crate::parse_secret_toml;
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -72,7 +73,7 @@ pub(crate) struct Rules {
 
 impl Rules {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let file: File = toml::from_str(text).map_err(|error| without_values(&error, text))?;
+        let file: File = parse_secret_toml(text)?;
         // An editor may truncate the file before it writes it.
         if file.clients.is_empty() && file.anonymous.is_none() {
             return Err("no client is listed: add [clients.NAME]".to_owned());
@@ -168,20 +169,6 @@ fn parse_hash(text: &str) -> Result<TokenHash, &'static str> {
     }
 }
 
-/// TOML's own message quotes the line, and serde's quotes a misplaced string. Either could be a token.
-fn without_values(error: &toml::de::Error, text: &str) -> String {
-    let before = error.span().and_then(|span| text.get(..span.start));
-    let line = before.unwrap_or_default().matches('\n').count() + 1;
-    let message = error.message();
-    match message.rsplit_once(", expected ") {
-        Some((found, expected)) if found.starts_with("invalid type") => {
-            let expected = expected.replace("a sequence", "a list in [brackets]");
-            format!("line {line}: expected {expected}")
-        }
-        _ => format!("line {line}: {message}"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,10 +180,13 @@ mod tests {
         for (text, expected) in [
             (String::new(), "no client is listed"),
             ("[clients.a]".into(), "clients.a: certificate_names or"),
-            (format!("{named}token = 's3cret'"), "line 3: unknown field"),
+            (
+                format!("{named}token = 's3cret'"),
+                "line 3, `token`: unknown",
+            ),
             (
                 format!("{named}token_sha256 = 's3cret'"),
-                "line 3: expected a list",
+                "line 3, `token_sha256`: expected a list",
             ),
             (
                 format!("{named}token_sha256 = ['s3cret']"),

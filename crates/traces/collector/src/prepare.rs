@@ -59,10 +59,11 @@ impl Settings {
         })?;
         let text = quorate_process::text::decode(&bytes)
             .map_err(|problem| ConfigError::Invalid(format!("{}: {problem}", path.display())))?;
-        let config: Settings = toml::from_str(&text).map_err(|source| ConfigError::Parse {
-            path: path.to_owned(),
-            source: Box::new(source),
-        })?;
+        let config: Settings =
+            quorate_access::parse_secret_toml(&text).map_err(|problem| ConfigError::Parse {
+                path: path.to_owned(),
+                source: Box::new(serde::de::Error::custom(problem)),
+            })?;
         config.check()?;
         Ok(config)
     }

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use quorate::protocol::transport::tls::host;
+use quorate_access::parse_secret_toml;
 use quorate_tool_support::Failure;
 use serde::{Deserialize, Serialize};
 
@@ -92,14 +93,14 @@ impl Cluster {
     }
 
     fn parse(text: &str, nodes: &[String]) -> Result<Self, String> {
-        let table: toml::Table = toml::from_str(text).map_err(|error| error.to_string())?;
+        let table: toml::Table = parse_secret_toml(text)?;
         if !table.contains_key("members") && !table.contains_key("id") {
             return Self::of_collectors(text, nodes);
         }
         if !nodes.is_empty() {
             return Err("--node is for collectors; list a new member under [members]".to_owned());
         }
-        Self::of_members(toml::from_str(text).map_err(|error| error.to_string())?)
+        Self::of_members(parse_secret_toml(text)?)
     }
 
     fn of_members(file: MemberFile) -> Result<Self, String> {
@@ -137,8 +138,7 @@ impl Cluster {
 
     #[cfg(feature = "collector")]
     fn of_collectors(text: &str, nodes: &[String]) -> Result<Self, String> {
-        let settings: quorate_collector::Settings =
-            toml::from_str(text).map_err(|error| error.to_string())?;
+        let settings: quorate_collector::Settings = parse_secret_toml(text)?;
         let (cluster, listen) = (settings.cluster, settings.listen);
         let listens = [listen.grpc, listen.http, listen.query].map(|address| address.ip());
         let named = listens.iter().filter(|ip| !ip.is_unspecified());

@@ -295,6 +295,26 @@ async fn an_endpoint_without_the_path_of_its_signal_is_named() {
     collector.collector.stop().await.unwrap();
 }
 
+#[test]
+fn a_mistake_beside_a_token_is_reported_without_it() {
+    for (line, problem) in [
+        ("header = { key = 's3cret' }", "line 3, `header`: unknown"),
+        (
+            "headers = 'key=s3cret'",
+            "line 3, `headers`: expected a map",
+        ),
+        ("headers = { key = s3cret }", "line 3, `headers`: "),
+        ("headers = { key = 's3cret }", "line 3, `headers`: "),
+        ("s3cret==", "line 3: "),
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("[relay]\nendpoint = 'http://a'\n{line}")).unwrap();
+        let error = Settings::read(file.path()).unwrap_err();
+        let text = format!("{error} {error:?}");
+        assert!(text.contains(problem) && !text.contains("s3cret"), "{text}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn headers_come_from_variables_and_files() {
     let ((address, received), dir) = (backend().await, tempfile::tempdir().unwrap());
