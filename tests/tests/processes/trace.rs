@@ -164,6 +164,17 @@ fn every_command_reads_a_cut_file_and_warns() {
 }
 
 #[simulated(or_real_time)]
+fn a_search_says_when_it_has_reached_its_limit() {
+    for (limit, is_reached) in [("1", true), ("2", false)] {
+        let arguments = ["search", "--file", "-", "--limit", limit];
+        let output = quorate(&arguments, &otlp("0000000000000001"));
+        assert_eq!(output.status.code(), Some(0), "{output:?}");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(said.contains("may match too"), is_reached, "{said}");
+    }
+}
+
+#[simulated(or_real_time)]
 fn an_incident_says_when_its_answer_is_weak() {
     // One request a second makes a call, except for those from `first_changed` on. The last 100 of 400 are the incident.
     let answer = |first_changed: u64| {

@@ -65,6 +65,10 @@ pub(crate) fn restore(flags: &Flags) -> Result<(), Fatal> {
             "restored the accounts (users: {users}, roles: {roles})"
         )?;
     }
+    if bump.is_none() {
+        let jump = "at its first start, the cluster raises the revision and compacts the history";
+        writeln!(stderr(), "quorate-etcd: {jump}; see --bump-revision")?;
+    }
     Ok(())
 }
 

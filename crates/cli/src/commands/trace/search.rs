@@ -144,6 +144,12 @@ impl SearchArgs {
             }
         }
         print(out)?;
+        if summaries.len() == self.limit as usize {
+            note!(
+                "quorate: the limit of {} is reached, so older traces may match too; see --limit and --end",
+                self.limit
+            );
+        }
         Ok(match summaries.is_empty() {
             true => Outcome::Refuted,
             false => Outcome::Holds,

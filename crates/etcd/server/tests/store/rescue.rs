@@ -225,7 +225,8 @@ fn a_raised_revision_is_saved_and_restored_as_an_empty_record() {
         };
         file.each("key", &mut add).unwrap();
         assert_eq!(records, [(2, false), (1002, true)]);
-        let (output, _) = run("restore second --data-dir again");
+        let (output, notes) = run("restore second --data-dir again");
+        assert!(notes.contains("raises the revision"), "{notes}");
         assert_eq!(output, "restored revision 1002 (keys: 1, leases: 0)\n");
     });
 }
