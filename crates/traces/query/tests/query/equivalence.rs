@@ -361,7 +361,7 @@ fn aggregate(function: &str, mut values: Vec<(f64, f64)>) -> f64 {
             let copies = values
                 .iter()
                 .flat_map(|(value, weight)| vec![*value; *weight as usize]);
-            Vec::from_iter(copies)[(count * 0.75).ceil() as usize - 1].max(0.0)
+            Vec::from_iter(copies)[(count * 0.75).ceil() as usize - 1]
         }
     }
 }
@@ -462,6 +462,7 @@ fn metrics_equal_a_plain_scan() {
                 let is_right = match metric.function {
                     // The estimate is in the bucket of the exact value.
                     "quantile_over_time" => {
+                        let unit = unit * exact.signum();
                         bucket(found * unit * 0.999_999) == bucket(exact * unit)
                     }
                     _ => (found - exact).abs() < 1e-9,
