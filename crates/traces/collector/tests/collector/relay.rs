@@ -308,7 +308,7 @@ fn a_mistake_beside_a_token_is_reported_without_it() {
         ("s3cret==", "line 3: "),
     ] {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, format!("[relay]\nendpoint = 'http://a'\n{line}")).unwrap();
+        std::fs::write(&file, format!("[forward]\nendpoint = 'http://a'\n{line}")).unwrap();
         let error = Settings::read(file.path()).unwrap_err();
         let text = format!("{error} {error:?}");
         assert!(text.contains(problem) && !text.contains("s3cret"), "{text}");
