@@ -321,7 +321,7 @@ impl Cluster {
     ///
     /// # Panics
     ///
-    /// If a member has failed, or the cluster is not founded within the [`deadline`](crate::wait::deadline).
+    /// If a member has failed, or the cluster is not founded within the [`deadline`].
     pub fn init(&self, without: &[u32]) {
         let admin = quorate_admin::Cluster::new(self.endpoints(), None);
         // The caller may be a task of another runtime.

@@ -17,8 +17,6 @@
 //! The first two know nothing of Raft; `member.rs` converts a log to the step size of specifications, with syncs and
 //! crashes as steps of their own.
 //!
-//! The same logs also give the critical path of a transaction: [`transactions`]. (`critical_path.rs`)
-//!
 //! [`conform_collectors`] runs the first three checks on a collector cluster. (`collectors.rs`)
 //!
 //! Like the specification, the validation leaves out outputs to clients, timers, and the limit on the bytes of a
