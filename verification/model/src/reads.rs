@@ -43,8 +43,8 @@ impl BitOr for Reads {
 }
 
 thread_local! {
-    /// The parts that this thread has read in the current call of [`track`]; `None` if it has never called that,
-    /// or evaluated a property.
+    /// The parts that this thread has read in the current call of [`track`]; `None` if it has neither called that
+    /// nor evaluated a property.
     static NOTED: Cell<Option<Reads>> = const { Cell::new(None) };
 }
 
