@@ -44,7 +44,7 @@ impl BitOr for Reads {
 
 thread_local! {
     /// The parts that this thread has read in the current call of [`track`]; `None` if it has neither called that
-    /// nor evaluated a property.
+    /// nor [`mark_searching`].
     static NOTED: Cell<Option<Reads>> = const { Cell::new(None) };
 }
 
@@ -62,6 +62,12 @@ pub(crate) fn note(part: Reads) {
         }
         None => {}
     });
+}
+
+/// Notes that this thread has states of its own, so its reads are not those of another thread's function.
+#[inline]
+pub(crate) fn mark_searching() {
+    NOTED.with(|cell| cell.set(cell.get().or(Some(Reads::NONE))));
 }
 
 /// Calls `function`, and returns its result with at least the parts that it has read. Calls can be nested.
@@ -133,14 +139,13 @@ thread_local! {
 }
 
 pub(crate) fn note_pairings(bits: u8) {
+    note(Reads::CLIENTS);
     PAIRINGS.set(PAIRINGS.get() | bits);
 }
 
 /// Calls `function`, and returns its result with the pairings that it has noted. Calls cannot be nested.
 #[inline]
 pub(crate) fn track_pairings<R>(function: impl FnOnce() -> R) -> (R, u8) {
-    // A thread that evaluates properties has states of its own, so its reads are not those of another thread's function.
-    NOTED.with(|cell| cell.set(cell.get().or(Some(Reads::NONE))));
     PAIRINGS.with(|cell| cell.set(0));
     let result = function();
     (result, PAIRINGS.with(Cell::get))
@@ -162,6 +167,8 @@ thread_local! {
 
 #[inline]
 pub(crate) fn note_order() {
+    // The flag of another thread would be lost, but its read is noticed.
+    note(Reads::CLIENTS);
     READS_ORDER.with(|cell| cell.set(true));
 }
 
@@ -170,6 +177,7 @@ pub(crate) const TOO_MANY_ORDERS: &str = "no order of the requests was found tha
      use fewer requests or distinct values, and `History::check_linearizable_hashed`";
 
 pub(crate) fn note_giving_up() {
+    note(Reads::CLIENTS);
     GAVE_UP.set(true);
 }
 

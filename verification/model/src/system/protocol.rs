@@ -1,6 +1,6 @@
 //! The interface that a protocol implements to be model checked.
 
-use crate::reads::{AMBIGUOUS, TOO_MANY_ORDERS, track_history, track_pairings};
+use crate::reads::{AMBIGUOUS, TOO_MANY_ORDERS, mark_searching, track_history, track_pairings};
 use crate::report::{Bound, Expectation};
 use crate::system::any::{AnyProtocol, typed};
 use crate::text::{Field, fields, panic_text};
@@ -677,6 +677,7 @@ impl<P: Protocol> Property<P> {
 
     /// [`Property::is_true`] for a search. A panic counts as a violation or an example, so that the search reports its path.
     pub(crate) fn holds(&self, state: &State<P>, protocol: &P) -> bool {
+        mark_searching();
         let result = catch_unwind(AssertUnwindSafe(|| self.is_true(state, protocol)));
         result.unwrap_or(self.expectation == Expectation::Sometimes)
     }

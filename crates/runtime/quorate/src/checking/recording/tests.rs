@@ -203,6 +203,25 @@ fn a_property_is_not_judged_if_it_reads_on_another_thread_in_every_call() {
 }
 
 #[test]
+fn a_property_is_not_judged_if_another_thread_evaluates_it_or_reads_its_history() {
+    fn elsewhere(function: impl FnOnce() -> bool + Send) -> bool {
+        std::thread::scope(|it| it.spawn(function).join().unwrap())
+    }
+    let inner = bare(Bug::None).always("quiet", |state| state.network().len() == 0);
+    let scenario = bare(Bug::None)
+        .always("nested", move |state| {
+            let quiet = inner.properties().pop().unwrap();
+            state.nodes().count() == 2 && elsewhere(|| quiet.is_true(state, &inner))
+        })
+        .always("order", |state| {
+            let history = state.clients();
+            elsewhere(|| history.seen().len() < 100)
+        });
+    let judgement = judge(&writes(Bug::None, 2), scenario);
+    assert_says(&judgement, &["not judged: nested", "not judged: order"]);
+}
+
+#[test]
 fn properties_that_logs_cannot_decide_are_not_judged() {
     let scenario = kept(Bug::None)
         .always("quiet", |state| state.network().len() == 0)
