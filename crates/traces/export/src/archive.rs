@@ -54,7 +54,8 @@
 //! As with [forwarding](crate::forward), a trace that is durable in the queue waits there until it is archived, and an
 //! offer to a full queue is refused. A trace offered once is archived once, through crashes at any moment and failures
 //! of the store: a file that may have been put before a crash is made again with the same rows and put under the same
-//! name. If referenced traces have expired since, the earlier file stays, provided that the credentials may read it.
+//! name. If referenced traces have expired since, the earlier file stays. Credentials that may only write cannot see that
+//! file, so the shorter one is put beside it, with the number of its spans in the name, and their rows are duplicates.
 //! An offer that is made twice is archived twice; its rows have the same `trace_id`, `span_id` and `revision`. A
 //! trace that a full queue refuses may be [referred](Archive::refer) to: its spans are read from the `Source`.
 

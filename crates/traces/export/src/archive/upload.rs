@@ -70,20 +70,27 @@ impl Reader {
     }
 }
 
-/// Puts the file at `location`, where it appears when it is whole. `failures` attempts were made before.
+/// Puts the file into the store, where it appears when it is whole, and returns its location. `failures` attempts were made before.
 ///
-/// A file that is made again after some of its traces have expired does not replace the longer one.
+/// A file that is made again after some of its traces have expired does not replace the longer one at `location`.
 pub(super) async fn upload(
     store: &dyn ObjectStore,
     location: &Path,
     finished: &Finished,
     failures: u32,
     mut stopped: watch::Receiver<bool>,
-) -> Result<(), Failure> {
+) -> Result<Path, Failure> {
+    let mut location = location.clone();
     if finished.lacks_traces {
-        match stored_bytes(store, location).await {
-            Ok(Some(there)) if there > finished.bytes => return Ok(()),
-            Ok(_) | Err(Error::NotFound { .. }) => {}
+        match unless_stopped(&mut stopped, stored_bytes(store, &location)).await? {
+            Ok(Some(there)) if there > finished.bytes => return Ok(location),
+            Ok(Some(_)) | Err(Error::NotFound { .. }) => {}
+            // A longer file may be there. Duplicate rows can be removed, but lost ones cannot be restored.
+            Ok(None) => {
+                let stem = location.as_ref().trim_end_matches(".parquet");
+                let name = format!("{stem}-{}.parquet", finished.spans);
+                location = Path::parse(name).map_err(Error::from)?;
+            }
             Err(error) => return Err(error.into()),
         }
     }
@@ -91,25 +98,31 @@ pub(super) async fn upload(
     if finished.bytes <= PART_BYTES {
         let whole = file.next_part().await?;
         file.verify()?;
-        tokio::select! {
-            put = store.put(location, whole.into()) => drop(put?),
-            _ = stopped.wait_for(|stopped| *stopped) => return Err(Failure::Stopped),
-        }
+        unless_stopped(&mut stopped, store.put(&location, whole.into())).await??;
     } else {
-        let mut upload = store.put_multipart(location).await?;
+        let mut upload = unless_stopped(&mut stopped, store.put_multipart(&location)).await??;
         let (mut parts, most) = (JoinSet::new(), (PARTS >> failures.min(8)).max(1));
-        let put = tokio::select! {
-            put = put_parts(&mut *upload, &mut file, &mut parts, most) => put,
-            _ = stopped.wait_for(|stopped| *stopped) => Err(Failure::Stopped),
-        };
-        if let Err(failure) = put {
+        let put = put_parts(&mut *upload, &mut file, &mut parts, most);
+        if let Err(failure) = unless_stopped(&mut stopped, put).await.flatten() {
             // A part that arrives after the end would stay.
             parts.shutdown().await;
-            abort(&mut *upload, location).await;
+            abort(&mut *upload, &location).await;
             return Err(failure);
         }
     }
-    check(store, location, finished.bytes).await
+    unless_stopped(&mut stopped, check(store, &location, finished.bytes)).await??;
+    Ok(location)
+}
+
+/// A store may take minutes to answer, and the collector must not wait for it when it stops.
+async fn unless_stopped<T>(
+    stopped: &mut watch::Receiver<bool>,
+    request: impl Future<Output = T>,
+) -> Result<T, Failure> {
+    tokio::select! {
+        answer = request => Ok(answer),
+        _ = stopped.wait_for(|stopped| *stopped) => Err(Failure::Stopped),
+    }
 }
 
 async fn put_parts(

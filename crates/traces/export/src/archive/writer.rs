@@ -289,8 +289,8 @@ impl Writer {
             let (store, stopped) = (&*self.store, self.stopped.clone());
             let put = upload(store, &location, finished, failures, stopped);
             match self.runtime.block_on(put) {
-                Ok(()) => {
-                    self.done(finished, &location);
+                Ok(stored_at) => {
+                    self.done(finished, &stored_at);
                     return Ok(());
                 }
                 Err(Failure::Stopped) => break,

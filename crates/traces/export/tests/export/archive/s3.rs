@@ -12,7 +12,9 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use object_store::aws::AmazonS3Builder;
+use quorate_export::Reference;
 use quorate_export::archive::{Archive, Config, Sealed};
+use quorate_trace::TraceId;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
@@ -35,6 +37,8 @@ struct Bucket {
     uploads: BTreeMap<String, Vec<usize>>,
     begun: usize,
     next_part: Option<Part>,
+    /// The next request with this method gets no answer.
+    stalled: Option<Method>,
 }
 
 #[derive(Clone, Default)]
@@ -74,6 +78,9 @@ async fn answer(
     Query(query): Query<HashMap<String, String>>,
     body: Bytes,
 ) -> Response {
+    if s3.look(|bucket| bucket.stalled.take_if(|it| *it == method).is_some()) {
+        return std::future::pending().await;
+    }
     let upload = query.get("uploadId").cloned();
     let part = if query.contains_key("partNumber") {
         s3.look(|bucket| bucket.next_part.take())
@@ -159,6 +166,60 @@ async fn credentials_that_may_only_write_are_enough() {
     assert_eq!((figures.files, figures.failures), (1, 0));
     let lengths: Vec<usize> = s3.look(|bucket| bucket.objects.values().copied().collect());
     assert_eq!(lengths, [figures.bytes as usize]);
+}
+
+/// Queues a reference to trace 2, which the archive does not find, as if it had expired.
+fn refer_to_expired(archive: &Archive) {
+    let reference = Reference {
+        trace: TraceId::new(2_u128.to_be_bytes()).unwrap(),
+        revision: 1,
+        bytes: 100,
+    };
+    let queued = archive.refer(&[(trace(2), reference)]).unwrap();
+    queued.wait().unwrap();
+}
+
+/// Both queues have the same batches, as after a crash that follows the upload.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_without_its_expired_traces_does_not_replace_one_that_cannot_be_read() {
+    let (before, after, s3) = (Place::new(), Place::new(), S3::default());
+    let archive = s3.archive(&before, config()).await;
+    offer(&archive, &[trace(1)]);
+    offer(&archive, &[trace(2)]);
+    archive.flush().await;
+    let (name, bytes) = s3.look(|bucket| bucket.objects.clone().pop_first().unwrap());
+
+    let archive = s3.archive(&after, config()).await;
+    offer(&archive, &[trace(1)]);
+    refer_to_expired(&archive);
+    archive.flush().await;
+    let objects = s3.look(|bucket| bucket.objects.clone());
+    assert_eq!((objects[&name], objects.len()), (bytes, 2));
+    let stem = name.strip_suffix(".parquet").unwrap();
+    assert!(objects.keys().all(|it| it.starts_with(stem)), "{objects:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_stops_while_the_store_does_not_answer() {
+    for (method, traces, has_expired) in [
+        (Method::HEAD, vec![trace(1)], true),
+        (Method::HEAD, vec![trace(1)], false),
+        (Method::POST, long(), false),
+    ] {
+        let (place, s3) = (Place::new(), S3::default());
+        s3.look(|bucket| bucket.stalled = Some(method));
+        let archive = s3.archive(&place, in_parts()).await;
+        offer(&archive, &traces);
+        if has_expired {
+            refer_to_expired(&archive);
+        }
+        tokio::select! {
+            () = archive.flush() => panic!("the store has answered"),
+            () = until("a request", || s3.look(|bucket| bucket.stalled.is_none())) => {}
+        }
+        let closed = tokio::time::timeout(Duration::from_secs(20), archive.close());
+        closed.await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
