@@ -138,8 +138,9 @@ impl Config {
             hosts: flags.list("host-whitelist"),
             streams_max: Some(flags.number("max-concurrent-streams")?).filter(|most| *most > 0),
             pings: pings(flags)?,
+            // The value is not quoted, because it may have a key instead of its file.
             tokens: Tokens::new(flags.get("auth-token"), token_ttl)
-                .map_err(|why| flags.invalid("auth-token", why))?,
+                .map_err(|why| format!("invalid value for --auth-token: {why}"))?,
             // As in etcd, a cost that bcrypt does not have is replaced.
             bcrypt_cost: Some(flags.number("bcrypt-cost")?)
                 .filter(|it| (4..=31).contains(it))

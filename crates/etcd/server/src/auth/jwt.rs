@@ -28,9 +28,8 @@ impl Jwt {
         let options: Option<BTreeMap<_, _>> = options.collect();
         let options = options.ok_or("the options must have the form NAME=VALUE, as in jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE")?;
         let read = |name| {
-            let file = options.get(name);
-            file.map(|file| std::fs::read(file).map_err(|why| format!("{file}: {why}")))
-                .transpose()
+            let read = options.get(name).map(std::fs::read).transpose();
+            read.map_err(|why| format!("the file of {name} cannot be read: {why}"))
         };
         let (private, public) = (read("priv-key")?, read("pub-key")?);
         let method = *options.get("sign-method").ok_or("sign-method is missing")?;

@@ -4,6 +4,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use http::Uri;
+use quorate_access::parse_secret_toml;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use toml::value::Datetime;
@@ -93,10 +94,10 @@ impl Step {
         for call in [&self.act, &self.undo] {
             match call {
                 Call::Url(url) if Origin::of(url).is_none() => {
-                    // The path of a program is quoted whole, because the error shows how to write it.
-                    let is_path = !url.contains([':', '@', '?']);
+                    // The error shows how to write a program, so it has the path. The arguments may be secret.
+                    let is_path = !first_word(url).contains([':', '@', '?']);
                     let shown = if is_path { url } else { &public_url(url) };
-                    return Err(StepsError::Url(shown.to_owned()));
+                    return Err(StepsError::Url(first_word(shown).to_owned()));
                 }
                 Call::Program(words) if !words.is_empty() => {
                     let fits =
@@ -113,6 +114,12 @@ impl Step {
         }
         Ok(())
     }
+}
+
+/// Also ends before the value of a variable, as in `TOKEN=… ./pay.sh`.
+fn first_word(text: &str) -> &str {
+    let mut words = text.split(|it: char| it.is_whitespace() || it == '=');
+    words.next().unwrap_or_default()
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -132,7 +139,8 @@ pub(super) enum Call {
 ///
 /// If the file is invalid.
 pub fn parse_steps(text: &str) -> Result<Vec<String>, StepsError> {
-    let mut file: File = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
+    let mut file: File =
+        parse_secret_toml(text).map_err(|problem| StepsError::Syntax(public_text(&problem)))?;
     for (number, step) in file.step.iter_mut().enumerate() {
         if let Some(input) = &mut step.input {
             convert_input(input, number)?;
@@ -179,20 +187,6 @@ pub(super) fn participant_of(saga: &StoredSaga) -> String {
         }
     };
     participant().unwrap_or_default()
-}
-
-/// The parser's own message quotes the line, which may contain a password.
-fn syntax_error(text: &str, error: &toml::de::Error) -> StepsError {
-    let message = public_text(error.message());
-    let before = error.span().and_then(|span| text.get(..span.start));
-    StepsError::Syntax(match before {
-        Some(before) => {
-            let line = before.matches('\n').count() + 1;
-            let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
-            format!("line {line}, column {column}: {message}")
-        }
-        None => message,
-    })
 }
 
 /// The scheme, host and port of a participant.

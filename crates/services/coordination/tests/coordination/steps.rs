@@ -19,6 +19,10 @@ fn errors_do_not_quote_passwords() {
         "do = 'shop:horse@a/'",
         "do = 'ftp://a/?token=horse'",
         "do = []\nstdin = 'http://shop:horse@a/'",
+        "do = []\nstdin = './pay.sh --token horse'",
+        "do = './pay.sh --token horse'",
+        "do = 'TOKEN=horse ./pay.sh'",
+        "do = 'curl -H \"Authorization: Bearer horse\" a'",
     ] {
         let error = parse_steps(&format!("[[step]]\nundo = []\n{rest}")).unwrap_err();
         assert!(!error.to_string().contains("horse"), "{error}");

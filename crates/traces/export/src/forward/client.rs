@@ -310,8 +310,11 @@ fn headers(config: &Config) -> Result<HeaderMap, ForwardError> {
         }
     }
     for (name, value) in &config.headers {
+        // A name that was written as `name: value` ends with its secret.
+        let mut words = name.trim_start().split_inclusive([':', '=', ' ']);
+        let shown = words.next().unwrap_or_default();
         let problem = |problem| ForwardError::Header {
-            name: name.clone(),
+            name: shown.to_owned(),
             problem,
         };
         let name = HeaderName::try_from(name).map_err(|_| problem("its name is not valid"))?;

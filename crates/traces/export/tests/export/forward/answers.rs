@@ -231,6 +231,7 @@ async fn a_configuration_that_cannot_work_is_refused() {
     }
     for header in [
         ("x tenant", "acme"),
+        ("x-tenant: acme", "acme"),
         ("x-tenant", "a\nb"),
         ("Content-Type", "text/plain"),
     ] {
