@@ -175,6 +175,33 @@ fn a_search_says_when_it_has_reached_its_limit() {
 }
 
 #[simulated(or_real_time)]
+fn an_analysis_says_when_it_has_not_followed_all_links() {
+    for (count, is_partial) in [(8, false), (9, true)] {
+        let link = |id| json!({ "traceId": format!("{id:032x}"), "spanId": "0000000000000001" });
+        let mut message: Value = serde_json::from_slice(&otlp("0000000000000001")).unwrap();
+        message["resourceSpans"][0]["scopeSpans"][0]["spans"][0]["links"] =
+            (1..=count).map(link).collect();
+        let input = message.to_string();
+        let output = quorate(&["root-cause", "--file", "-"], input.as_bytes());
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(said.contains("first 8 linked traces"), is_partial, "{said}");
+    }
+}
+
+#[simulated(or_real_time)]
+fn a_file_that_is_not_one_of_patterns_is_not_quoted() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "headers = { key = 's3cret' }").unwrap();
+    let path = file.path().to_str().unwrap();
+    let output = quorate(&["root-cause", "--file", "-", "--patterns", path], b"");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        said.contains("line 1") && !said.contains("s3cret"),
+        "{said}"
+    );
+}
+
+#[simulated(or_real_time)]
 fn an_incident_says_when_its_answer_is_weak() {
     // One request a second makes a call, except for those from `first_changed` on. The last 100 of 400 are the incident.
     let answer = |first_changed: u64| {

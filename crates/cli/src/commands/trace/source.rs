@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use http::Uri;
+use quorate_access::parse_secret_toml;
 use quorate_analysis::{History, Patterns, linked_traces, remove_unfinished_copies, times};
 use quorate_client::Credentials;
 use quorate_tool_support::{Failure, Outcome, TlsArgs};
@@ -74,7 +75,7 @@ impl PatternArgs {
         let name = path.display();
         let text =
             quorate_process::text::read(path).map_err(Failure::local(format!("reading {name}")))?;
-        toml::from_str(&text).map_err(|error| Failure::usage(format!("{name}: {error}")))
+        parse_secret_toml(&text).map_err(|error| Failure::usage(format!("{name}: {error}")))
     }
 }
 
@@ -155,8 +156,15 @@ impl Selection {
         let traces = files.traces();
         let history = History::of_recording(traces.values().map(Vec::as_slice));
         for spans in self.pick(&traces) {
-            let linked = linked_traces(spans, LINKED_MAX);
-            let linked = linked.iter().filter_map(|id| traces.get(id));
+            let linked = linked_traces(spans, LINKED_MAX + 1);
+            if linked.len() > LINKED_MAX {
+                note!(
+                    "quorate: root causes of {} were looked for in only the first {LINKED_MAX} linked traces",
+                    spans[0].trace_id
+                );
+            }
+            let linked = linked.iter().take(LINKED_MAX);
+            let linked = linked.filter_map(|id| traces.get(id));
             let linked: Vec<&[Span<'_>]> = linked.map(Vec::as_slice).collect();
             let report = Report::analysed(spans, &linked, &patterns, &history)
                 .map_err(|error| Failure::fault(format!("reading the analysis: {error}")))?;
