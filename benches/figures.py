@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the figures of the manual beside the peers, and writes them into its pages.
 
-The command first builds the programs that are not given as options. Measuring then takes over an hour, on an idle
+The command first builds the programs that are not given as options. Measuring then takes 40 minutes or more, on an idle
 machine with Linux. Only a complete run writes the manual, unless --write is given. docs/benchmarks.md explains the method.
 """
 
