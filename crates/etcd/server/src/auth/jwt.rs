@@ -35,7 +35,7 @@ impl Jwt {
         let method = *options.get("sign-method").ok_or("sign-method is missing")?;
         let algorithm = method
             .parse()
-            .map_err(|_| format!("the method {method} is not supported"))?;
+            .map_err(|_| "sign-method is not supported; use one like RS256")?;
         let (encoding, decoding): (Parse<_>, Parse<_>) = match &method[..2] {
             "HS" => (EncodingKey::from_secret, DecodingKey::from_secret),
             "ES" => (EncodingKey::from_ec_pem, DecodingKey::from_ec_pem),

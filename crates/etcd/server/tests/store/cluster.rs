@@ -315,9 +315,11 @@ fn a_member_that_has_missed_a_replacement_forms_a_majority_with_the_new_member()
 #[test]
 fn a_key_that_is_given_instead_of_its_file_is_not_logged() {
     simulate(1, async || {
-        let flag = "--auth-token=jwt,sign-method=HS256,priv-key=s3cret";
-        assert!(!start(1, 1, &[flag]).wait().unwrap().success());
-        let log = log(1);
-        assert!(log.contains("priv-key") && !log.contains("s3cret"), "{log}");
+        for (separator, named) in [(',', "priv-key"), (' ', "sign-method")] {
+            let flag = format!("--auth-token=jwt,sign-method=HS256{separator}priv-key=s3cret");
+            assert!(!start(1, 1, &[&flag]).wait().unwrap().success());
+            let log = log(1);
+            assert!(log.contains(named) && !log.contains("s3cret"), "{log}");
+        }
     });
 }

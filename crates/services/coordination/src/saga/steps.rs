@@ -95,7 +95,8 @@ impl Step {
             match call {
                 Call::Url(url) if Origin::of(url).is_none() => {
                     // The error shows how to write a program, so it has the path. The arguments may be secret.
-                    let is_path = !first_word(url).contains([':', '@', '?']);
+                    let word = url.split_whitespace().next().unwrap_or_default();
+                    let is_path = !word.contains([':', '@', '?']);
                     let shown = if is_path { url } else { &public_url(url) };
                     return Err(StepsError::Url(first_word(shown).to_owned()));
                 }
@@ -118,8 +119,8 @@ impl Step {
 
 /// Also ends before the value of a variable, as in `TOKEN=… ./pay.sh`.
 fn first_word(text: &str) -> &str {
-    let mut words = text.split(|it: char| it.is_whitespace() || it == '=');
-    words.next().unwrap_or_default()
+    let word = text.split_whitespace().next().unwrap_or_default();
+    word.split('=').next().unwrap_or_default()
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -22,6 +22,7 @@ fn errors_do_not_quote_passwords() {
         "do = []\nstdin = './pay.sh --token horse'",
         "do = './pay.sh --token horse'",
         "do = 'TOKEN=horse ./pay.sh'",
+        "do = 'horse==@a/pay'",
         "do = 'curl -H \"Authorization: Bearer horse\" a'",
     ] {
         let error = parse_steps(&format!("[[step]]\nundo = []\n{rest}")).unwrap_err();

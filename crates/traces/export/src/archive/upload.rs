@@ -100,6 +100,7 @@ pub(super) async fn upload(
         file.verify()?;
         unless_stopped(&mut stopped, store.put(&location, whole.into())).await??;
     } else {
+        // A stop before the answer can leave an upload behind, but one without parts.
         let mut upload = unless_stopped(&mut stopped, store.put_multipart(&location)).await??;
         let (mut parts, most) = (JoinSet::new(), (PARTS >> failures.min(8)).max(1));
         let put = put_parts(&mut *upload, &mut file, &mut parts, most);
