@@ -32,6 +32,7 @@ pub(crate) async fn start_with(
     sections: &str,
     change: impl FnOnce(&mut Settings),
 ) -> Running {
+    quorate_test_dir::reserve_descriptors();
     let config = format!(
         "[listen]\ngrpc = \"127.0.0.1:0\"\nhttp = \"127.0.0.1:0\"\nquery = \"127.0.0.1:0\"\n\
          [assembly]\nquiet = \"100ms\"\n{sections}"

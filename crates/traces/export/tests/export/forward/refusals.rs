@@ -77,16 +77,19 @@ async fn no_status_of_an_outage_loses_a_trace() {
     ];
     let http = http.map(|status| (Protocol::Http, status));
     let grpc = (1..=16).map(|code| (Protocol::Grpc, code));
-    // The outages run side by side.
-    let begin = |(protocol, status)| {
+    let outages = Vec::from_iter(http.into_iter().chain(grpc));
+    let begin = |&(protocol, status)| {
         let export = Export::to(Backend::answering(protocol, &[Answer::Status(status); 40]));
         offer(&export.forwarder, &traces(1..=2));
         (export, status)
     };
-    for (export, status) in Vec::from_iter(http.into_iter().chain(grpc).map(begin)) {
-        export.drained().await;
-        let outcome = (export.backend.seen.spans(), export.refused());
-        assert_eq!(outcome, (spans_of(1..=2), 0), "status {status}");
+    // Outages run side by side. Each needs a dozen descriptors, and some systems allow only 256.
+    for some in outages.chunks(8) {
+        for (export, status) in Vec::from_iter(some.iter().map(begin)) {
+            export.drained().await;
+            let outcome = (export.backend.seen.spans(), export.refused());
+            assert_eq!(outcome, (spans_of(1..=2), 0), "status {status}");
+        }
     }
 }
 
