@@ -163,7 +163,7 @@ pub enum ForwardError {
     /// A header of the configuration cannot be sent.
     #[error("the header {name:?} cannot be sent: {problem}")]
     Header {
-        /// The header's name. The value is omitted because it may be secret.
+        /// The header's name, up to its first `:`, `=` or space. The rest and the value are omitted because they may be secret.
         name: String,
         /// The reason why the header cannot be sent.
         problem: &'static str,

@@ -29,7 +29,7 @@ pub enum StepsError {
     /// The file is not TOML, or lacks a key, or has an unknown one.
     #[error("{0}")]
     Syntax(String),
-    /// A step names this text, which is not an HTTP URL.
+    /// A step names a text that is not an HTTP URL. This is its first word, without credentials.
     #[error("{0:?} is not an http:// or https:// URL; a program is written as [{0:?}]")]
     Url(String),
     /// This text is not an [`Origin`].
